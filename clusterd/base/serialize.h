@@ -135,12 +135,27 @@ concept shortens = requires(Sink sink) {
   sink.shorten(std::string_view());
 };
 
-// Calls `visit` with each member of a struct, and with the default of that member.
+template <bool kIsNewer, class Member>
+bool is_unused(const std::pair<const Member*, const Member*>& value_and_default) {
+  if constexpr (kIsNewer) return *value_and_default.first == *value_and_default.second;
+  return false;
+}
+
+template <std::size_t kOld, class Visit, std::size_t... I, class... Pairs>
+void visit_pairs(const Visit& visit, std::index_sequence<I...>, const Pairs&... pairs) {
+  (visit(*pairs.first, is_unused<(I >= kOld)>(pairs)), ...);
+}
+
+// Calls `visit` with each member of a struct, and with whether that member was added after level 1
+// and has its default. The older members need no comparison operator.
 template <class T, class Visit>
-void visit_with_defaults(const T& value, const Visit& visit) {
+void visit_grown(const T& value, const Visit& visit) {
   const T fresh{};
   T::fields(value, [&](const auto&... members) {
-    T::fields(fresh, [&](const auto&... initial) { (visit(members, initial), ...); });
+    T::fields(fresh, [&](const auto&... initial) {
+      visit_pairs<T::known_at(1)>(visit, std::make_index_sequence<sizeof...(initial)>{},
+                                  std::pair(&members, &initial)...);
+    });
   });
 }
 }  // namespace serialize_detail
@@ -223,17 +238,16 @@ void write_parts(Sink& sink, const T& value) {
     sink.close(at);
   } else if constexpr (has_level<Sink> && has_grown<T>) {
     std::size_t left = T::known_at(sink.level());
-    const auto add = [&](const auto& member, const auto& initial) {
-      if (left == 0) return sink.leave_out(member == initial);
+    visit_grown(value, [&](const auto& member, bool unused) {
+      if (left == 0) return sink.leave_out(unused);
       --left;
       write(sink, member);
-    };
-    visit_with_defaults(value, add);
+    });
   } else if constexpr (only_hashes<Sink> && has_grown<T>) {
     std::uint32_t position = 0;
-    visit_with_defaults(value, [&](const auto& member, const auto& initial) {
+    visit_grown(value, [&](const auto& member, bool unused) {
       const bool is_newer = ++position > T::known_at(1);
-      if (is_newer && member == initial) return;
+      if (unused) return;
       if (is_newer) write(sink, position);
       write(sink, member);
     });

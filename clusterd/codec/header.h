@@ -17,6 +17,8 @@ inline constexpr std::string_view kMessageMagic = "CLDM";
 inline constexpr std::string_view kFragmentMagic = "CLDF";
 inline constexpr std::string_view kSnapshotMagic = "CLDS";
 inline constexpr std::string_view kSiteMagic = "CLDP";
+inline constexpr std::string_view kToRelayMagic = "CLDR";
+inline constexpr std::string_view kToSatelliteMagic = "CLDT";
 inline constexpr std::size_t kHeaderSize = 6;
 
 inline void write_header(StringSink& sink, std::string_view magic, std::uint32_t level) {

@@ -174,6 +174,10 @@ class Validator {
   void rules(const Member& m) { level(m.feature_level); }
   void rules(const ClusterState& s) {
     level(s.feature_level);
+    for (const auto& [id, satellite] : s.satellites.nodes) not_empty(!s.nodes.contains(id), "node");
+    for (const auto& [id, member] : s.view.satellites) {
+      not_empty(!s.satellites.nodes.contains(id) || s.view.voters.contains(id), "satellite");
+    }
     for (const auto& [vm, disks] : s.former_disks) not_empty(disks.empty(), "former_disks");
     for (const auto& [id, task] : s.tasks.open) not_empty(!task.status, "status");
     for (const Task& task : s.tasks.ended) not_empty(!task.result || !task.ended, "result");
@@ -203,6 +207,27 @@ class Validator {
     // A member that has not sent its Hello has no boot and no incarnation.
     for (const auto& [id, member] : a.members) node(id);
     for (const auto& [id, node_name] : a.names) text(node_name, limits::kName);
+  }
+  void rules(const RelayedFrom& r) { node(r.node); }
+  void rules(const SatelliteListing& l) {
+    name(l.name);
+    at_most(l.addresses.size(), kMaxSatelliteAddresses, "addresses");
+    for (const std::string& address : l.addresses) name(address);
+  }
+  void rules(const AddSatellites& a) {
+    at_most(a.satellites.size(), limits::kNodes, "nodes");
+    for (const auto& [id, listing] : a.satellites) node(id);
+  }
+  void rules(const AttachSatellite& a) {
+    node(a.node);
+    level(a.feature_level);
+    not_empty(a.boot == BootId{}, "boot");
+    not_empty(a.machine == MachineId{}, "machine");
+    not_empty(a.incarnation.value == 0, "incarnation");
+  }
+  void rules(const DetachSatellite& d) { node(d.node); }
+  void rules(const ReportSatellites& r) {
+    at_most(r.responding.size() + r.silent.size(), limits::kNodes, "nodes");
   }
   void rules(const Demote& d) { node(d.node); }
   void rules(const StartVm& s) { node(s.on.node); }
@@ -557,6 +582,12 @@ std::optional<Notice> validate(const SiteMessage& message) {
   validator.check(message.view);
   validator.check(message.offers.statuses);
   return std::move(validator).take();
+}
+std::optional<Notice> validate(const AttachSatellite& request) {
+  return problem_of(request);
+}
+std::optional<Notice> validate(const Notice& notice) {
+  return problem_of(notice);
 }
 std::optional<Notice> validate(const ClusterState& state) {
   return problem_of(state);

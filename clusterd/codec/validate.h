@@ -22,6 +22,8 @@ enum class XmlCheck : std::uint8_t { size, content };
 
 // Each returns the first violation, or nullopt if the value is valid.
 [[nodiscard]] std::optional<Notice> validate(const Message& message);
+[[nodiscard]] std::optional<Notice> validate(const AttachSatellite& request);
+[[nodiscard]] std::optional<Notice> validate(const Notice& notice);
 [[nodiscard]] std::optional<Notice> validate(const ControlRequest& request,
                                              XmlCheck check = XmlCheck::content);
 [[nodiscard]] std::optional<Notice> validate(const SiteMessage& message);  // without its offer

@@ -90,7 +90,7 @@ void BridgeWatch::run_round(const std::string& name, Bridge& bridge, const Local
   }
   const std::set<NodeId> excused =
       bridge.probe.is_quiet(round.now) ? nodes_off_bridge(state, name) : std::set<NodeId>{};
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.members()) {
     if (node == controller_.self().node || member.phase != MemberPhase::synced) continue;
     if (is_quorum_node(state, node)) continue;
     round.peers.insert(member.incarnation);

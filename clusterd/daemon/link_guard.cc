@@ -117,7 +117,7 @@ corosync::RingFacts LinkGuard::ring_facts() const {
   if (!table_.knows_of_faults() && facts.unreachable.empty() && !facts.late) return facts;
   facts.vms = count_held_vms(state, {self.node, self.boot});
   facts.has_only_copy = vm_storage().only_copy_on(state, self.node).has_value();
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (member.phase == MemberPhase::unwritable) facts.unwritable.insert(id);
   }
   if (facts.vms != 0 && !has_armed_watchdog(state)) {
@@ -200,7 +200,7 @@ void LinkGuard::update_alarms() {
   if (applied_.links && !applied_.links->endpoints.empty()) {
     for (const NodeId node : group) unmeasured_since_.try_emplace(node, now);
     unmeasured_since_.erase(controller_.self().node);
-    for (const auto& [id, member] : controller_.state().view.members) {
+    for (const auto& [id, member] : controller_.state().view.voters) {
       if (member.phase == MemberPhase::unwritable) unmeasured_since_.erase(id);  // sends no probes
     }
     for (const NodeId node : ring_.silent()) unmeasured_since_.erase(node);

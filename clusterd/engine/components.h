@@ -12,6 +12,7 @@
 #include "clusterd/engine/cluster/fencing/fence_executor.h"
 #include "clusterd/engine/cluster/fencing/power_precheck.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeat_monitor.h"
+#include "clusterd/engine/cluster/membership/satellite_monitor.h"
 #include "clusterd/engine/cluster/watchdog/watchdog_lease.h"
 #include "clusterd/engine/coordinator.h"
 #include "clusterd/engine/data/backup/backup_executor.h"
@@ -24,6 +25,7 @@
 #include "clusterd/engine/kernel/calendar_monitor.h"
 #include "clusterd/engine/log/ack_tracker.h"
 #include "clusterd/engine/log/digest_checker.h"
+#include "clusterd/engine/log/follower.h"
 #include "clusterd/engine/log/graceful_exit.h"
 #include "clusterd/engine/log/replica.h"
 #include "clusterd/engine/log/snapshot_sender.h"
@@ -94,6 +96,8 @@ struct Components {
   StoreProbe store_probe;
   VolumeExecutor volumes;
   PoolMonitor pools;
+  SatelliteMonitor satellites;  // only on a voter
+  Follower follower;            // only on a satellite
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -105,7 +109,7 @@ struct Components {
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
-                  s.blocked_libvirt, s.store_probe, s.volumes, s.pools);
+                  s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

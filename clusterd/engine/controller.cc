@@ -8,9 +8,11 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
+#include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/replica.h"
+#include "clusterd/notices/satellites.h"
 
 namespace clusterd {
 namespace {
@@ -23,6 +25,8 @@ bool concerns_domains(const Event& event) {
          !std::holds_alternative<MirrorObserved>(event) &&
          !std::holds_alternative<VolumeJobProgressed>(event) &&
          !std::holds_alternative<PoolChecked>(event) &&
+         !std::holds_alternative<SatellitesProbed>(event) &&
+         !std::holds_alternative<SatellitesConnected>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
          !std::holds_alternative<SiteContacted>(event) &&
          !std::holds_alternative<SiteUnreachable>(event) &&
@@ -49,6 +53,8 @@ class Controller::Impl final : public StepContext, public Components {
 
   void step(Instant at, Event&& event) {
     begin_step(at);
+    follower.advance_clock(now());
+    if (const auto* progress = std::get_if<RelayProgress>(&event)) return on(*progress);
     if (auto* delivered = std::get_if<Delivered>(&event)) return on(std::move(*delivered));
     if (const auto* drained = std::get_if<InputsDrained>(&event)) return on(*drained);
     if (const auto* sampled = std::get_if<LoadSampled>(&event)) return on(*sampled);
@@ -61,13 +67,18 @@ class Controller::Impl final : public StepContext, public Components {
   ClusterTime cluster_now() const override { return replica.cluster_time(now()); }
   const ClusterState& state() const override { return replica.state(); }
   const ReplicaIndex& index() const override { return replica.index(self()); }
-  bool stable(LogIndex at) const override { return acks.all_applied(index().synced, at); }
-  bool durable_everywhere(LogIndex at) const override {
-    return acks.all_durable(index().synced, at);
+  bool stable(LogIndex at) const override {
+    return is_voter() ? acks.all_applied(index().synced, at) : follower.is_stable(at);
   }
-  const ViewChanged* view() const override { return views.view(); }
+  bool durable_everywhere(LogIndex at) const override {
+    if (is_voter()) return acks.all_durable(index().synced, at);
+    return follower.is_durable(at) && replica.durable() >= at;
+  }
+  const ViewChanged* view() const override { return is_voter() ? views.view() : follower.view(); }
   Epoch epoch() const override { return views.epoch().value_or(state().position.epoch); }
-  bool follows_log() const override { return views.follows_log(); }
+  bool follows_log() const override {
+    return is_voter() ? views.follows_log() : follower.follows_log();
+  }
   bool synced() const override {
     return follows_log() && !digests.has_diverged() && index().is_synced;
   }
@@ -99,13 +110,7 @@ class Controller::Impl final : public StepContext, public Components {
     coordinator.notify_fenced_nodes(*this);
     snapshots.reconcile(*this);
     replica.sync_lazily(*this);  // before the Ack, which a requested fsync triggers
-    const Ack progress{state().position.index, replica.durable(), {}, {}};
-    acks.acknowledge(*this, digests.with_digest(progress), replica.sync_requested());
-    acks.demote_laggards(*this);
-    precheck.reconcile(*this);  // before plan(): FoundOff must precede the fence that it replaces
-    const LeaseEnds lease_ends = plan_lease_ends(state(), cluster_now());
-    if (lease_ends.next) wake_at(*lease_ends.next);
-    watchdog.reconcile(*this, lease_ends.nodes);  // before anything that reads lease_expired()
+    is_voter() ? reconcile_membership() : follower.reconcile(*this, replica.durable());
     heartbeats.reconcile(*this);
     calendar.reconcile(*this);
     Coordinator::commit_view(*this);
@@ -118,7 +123,9 @@ class Controller::Impl final : public StepContext, public Components {
     if (readiness.reconcile(*this)) reporter.mark_dirty();
     conditions.reconcile(*this, readiness);
     disks.reconcile(*this, reporter.changed());
-    reporter.reconcile(*this, readiness.has_first_results());
+    if (follower.may_report(replica.durable()) && !satellites.withholds_inventory(state())) {
+      reporter.reconcile(*this, readiness.has_first_results());
+    }
     firmware.reconcile(*this);
 
     // Closed operations are dropped before new ones begin: the phases of a migration share one id,
@@ -133,9 +140,11 @@ class Controller::Impl final : public StepContext, public Components {
     mirrors.reconcile(*this);
     volumes.reconcile(*this, cleanup.is_active());
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
-    replication.reconcile(*this, cleanup.is_active());
-    // A test needs the replicas that were just configured.
-    site_tests.reconcile(*this, replication.observed());
+    if (is_voter()) {
+      replication.reconcile(*this, cleanup.is_active());
+      // A test needs the replicas that were just configured.
+      site_tests.reconcile(*this, replication.observed());
+    }
     const auto ends_capture = [this](const VmId& vm, VmOpKind op) {
       return backups.delays(*this, vm, op) || replication.delays(*this, vm, op);
     };
@@ -152,10 +161,12 @@ class Controller::Impl final : public StepContext, public Components {
     load.reconcile(*this);
     coordinator.plan(*this, load);
     Coordinator::advance_time(*this, replica.time_advanced_at());
-    offers.reconcile(*this);
-    after_start.reconcile(*this);
-    auditor.reconcile(*this, replication.observed());
-    messenger.reconcile(*this);  // before the requests: a contact voids a confirmation (P5)
+    if (is_voter()) {
+      offers.reconcile(*this);
+      after_start.reconcile(*this);
+      auditor.reconcile(*this, replication.observed());
+      messenger.reconcile(*this);  // before the requests: a contact voids a confirmation (P5)
+    }
     requests.reconcile(*this);
 
     // These may emit Exit. They come last, so that results and replies are sent first.
@@ -169,6 +180,18 @@ class Controller::Impl final : public StepContext, public Components {
       watchdog.stop_renewing(*this, static_cast<std::size_t>(exit - effects().begin()));
     }
     if (is_unwritable()) store_probe.reconcile(*this);
+  }
+
+  // The part of a round in which a voter acknowledges the log and watches the other nodes.
+  void reconcile_membership() {
+    const Ack progress{state().position.index, replica.durable(), {}, {}};
+    acks.acknowledge(*this, digests.with_digest(progress), replica.sync_requested());
+    acks.demote_laggards(*this);
+    satellites.reconcile(*this);
+    precheck.reconcile(*this);  // before plan(): FoundOff must precede the fence that it replaces
+    const LeaseEnds lease_ends = plan_lease_ends(state(), cluster_now());
+    if (lease_ends.next) wake_at(*lease_ends.next);
+    watchdog.reconcile(*this, lease_ends.nodes);  // before anything that reads lease_expired()
   }
 
   // ---- Events from the ports ----
@@ -250,7 +273,13 @@ class Controller::Impl final : public StepContext, public Components {
   }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
   void on(const PeersSilent& event) { precheck.on(*this, event); }
+  void on(const SatellitesListed& event) { satellites.on(event); }
+  void on(const SatellitesProbed& event) { satellites.on(event); }
+  void on(const SatellitesConnected& event) { satellites.on(event); }
   void on(const ClientRequest& event) {
+    if (auto blocker = satellites.request_blocker(state(), event.request)) {
+      return emit(Reply{event.client, {ReplyCode::rejected, {std::move(*blocker)}}});
+    }
     requests.on(*this, event, views.hellos(), replication.observed());
   }
   void on(const ClientGone& event) { requests.on(*this, event); }
@@ -288,9 +317,14 @@ class Controller::Impl final : public StepContext, public Components {
 
   void on(Delivered&& event) {
     // Messages that a daemon queued before it ended may arrive after its successor has joined.
-    if (!views.has_member(event.sender)) return;
-    const NodeId sender = event.sender.node;
+    if (is_voter() && !views.has_member(event.sender)) return;
     const Body& body = event.message.body;
+    // apply() makes this check for log entries.
+    if (event.message.relayed && !is_log_entry(body) &&
+        check_relayed(state(), event.sender.node, event.message)) {
+      return;
+    }
+    const NodeId sender = event.message.author(event.sender.node);
     if (const auto* ack = std::get_if<Ack>(&body)) return on_ack(sender, event.message, *ack);
     if (const auto* ping = std::get_if<Ping>(&body)) return watchdog.on(*this, sender, *ping);
     if (const auto* shared = std::get_if<ShareLoad>(&body)) return load.on(*this, sender, *shared);
@@ -308,16 +342,21 @@ class Controller::Impl final : public StepContext, public Components {
     } else if (const auto* shared = std::get_if<ShareReplication>(&body)) {
       replication.on(*this, *shared);
     } else if (std::holds_alternative<InstallView>(body)) {
-      on_install_view({sender, std::move(event.message), event.digest});
+      on_install_view({event.sender.node, std::move(event.message), event.digest});
     } else if (is_log_entry(body)) {
-      on_entry({sender, std::move(event.message), event.digest});
+      on_entry({event.sender.node, std::move(event.message), event.digest});
     }
   }
 
   void on(const SnapshotProgressed&) { snapshots.on_progress(*this); }
 
   void on(SnapshotArrived&& event) {
-    const auto entries = views.on(*this, event);
+    if (!is_voter() && event.state.position.epoch < state().position.epoch) {
+      // Its last relay was cut off, and the epoch of a daemon must not decrease (S7).
+      emit(MoveStateAside{});
+      return emit(Exit{1, notice::exit_history_discarded()});
+    }
+    const auto entries = is_voter() ? views.on(*this, event) : std::vector<LogEntry>{};
     if (!entries) return;
     requests.on_state_replaced(*this);
     replica.replace(*this, std::move(event.state), *entries);
@@ -330,6 +369,7 @@ class Controller::Impl final : public StepContext, public Components {
     domains.request_listing();
     guards.protect_new_vms(*this, VmScope::all());  // no VM on disk may lack its hook file (R23)
     replica.save_snapshot(*this);
+    follower.on_protected(LogIndex{});
   }
 
   void on_view_opened() {
@@ -337,6 +377,7 @@ class Controller::Impl final : public StepContext, public Components {
     snapshots.on_view_change();
     acks.reset();
     digests.on_view_change();
+    satellites.on_view_change();
     coordinator.invalidate_plan();
   }
 
@@ -350,12 +391,31 @@ class Controller::Impl final : public StepContext, public Components {
     if (completes_entry || digests.has_diverged()) quiet = false;
   }
 
+  // ---- Events from the relay of this satellite ----
+
+  void on(const RelayProgress& event) {
+    const Follower::Change change = follower.on(*this, event);
+    digests.on_relay_digest(*this, event.voters);
+    if (change != Follower::Change::none || digests.has_diverged()) quiet = false;
+    if (change != Follower::Change::attached) return;
+    reporter.mark_dirty();
+    request_inventory();
+  }
+  void on(const RelayLost& event) { follower.on(*this, event); }
+  void on(const NotifyFenced& event) { cleanup.on(*this, event); }
+
   // ---- The log ----
 
+  // A satellite receives only the entries that its relay has applied.
   void on_install_view(const LogEntry& entry) {
-    if (!views.install(*this, entry)) return;
+    if (entry.message.relayed || (is_voter() && !views.install(*this, entry))) return;
+    if (!is_voter()) forget_proposals();
     acks.reset();
     apply_entry(entry);
+    request_inventory();
+  }
+
+  void request_inventory() {
     const Member* member = member_of(state(), self().node);
     if (member != nullptr && !member->inventory_done) domains.request_listing();
   }
@@ -363,15 +423,16 @@ class Controller::Impl final : public StepContext, public Components {
   void on_entry(const LogEntry& entry) {
     const Body& body = entry.message.body;
     // Outside an installed view, or in another epoch, an entry is void: it is dropped (R2, R4).
-    const bool is_void = views.epoch() != entry.message.epoch;
+    const bool is_void = is_voter() && views.epoch() != entry.message.epoch;
     if (entry.message.incarnation == self().incarnation) {
       // A void entry is proposed again. The repetition of a command may already be in flight.
       if (!is_void || !command_id(body)) proposal_delivered(body);
       reporter.mark_dirty();
     }
     if (is_void) return;
-    if (const auto* fenced = std::get_if<NotifyFenced>(&body)) cleanup.on(*this, *fenced);
-    if (follows_log()) {
+    const auto* fenced = std::get_if<NotifyFenced>(&body);
+    if (fenced != nullptr && is_voter() && !entry.message.relayed) cleanup.on(*this, *fenced);
+    if (follows_log() || !is_voter()) {
       apply_entry(entry);
     } else {
       views.buffer(entry);
@@ -390,7 +451,7 @@ class Controller::Impl final : public StepContext, public Components {
     }
     acks.on_applied(*this, body);
     digests.on_applied(*this);
-    readiness.on_applied(*this, entry.sender, body, changed);
+    readiness.on_applied(*this, entry.author(), body, changed);
     firmware.on_applied(changed);
     coordinator.on_applied(body);
     if (const auto* tick = std::get_if<Tick>(&body)) fences.on_applied(*this, *tick);
@@ -400,8 +461,10 @@ class Controller::Impl final : public StepContext, public Components {
       reporter.mark_dirty();
     }
     reporter.on_changed(changed);
-    guards.protect_new_vms(*this, changed);  // no VM may be on disk without its hook file (R23)
-    views.on_applied(*this, digests.has_diverged());
+    // No VM may be on disk without its hook file (R23).
+    const bool protects = guards.protect_new_vms(*this, changed);
+    if (is_voter()) views.on_applied(*this, digests.has_diverged());
+    if (!is_voter() && protects) follower.on_protected(state().position.index);
     replica.sync_if_demanded(*this);
   }
 };
@@ -431,6 +494,19 @@ const ClusterState& Controller::state() const {
 
 ClusterTime Controller::cluster_time(Instant now) const {
   return impl_->replica.cluster_time(std::max(now, impl_->now()));
+}
+
+bool Controller::is_unwritable() const {
+  return impl_->is_unwritable();
+}
+
+std::optional<Ack> Controller::voter_progress() const {
+  if (!impl_->is_voter() || !impl_->may_act()) return std::nullopt;
+  return impl_->digests.with_digest(impl_->acks.least(impl_->index().synced));
+}
+
+bool Controller::is_forming_view() const {
+  return impl_->quorate() && !impl_->views.epoch();
 }
 
 LocalView Controller::local_view() const {

@@ -48,6 +48,14 @@ class Controller {
   [[nodiscard]] LocalView local_view() const;
   // Returns the cluster time that corresponds to `now` on this node.
   [[nodiscard]] ClusterTime cluster_time(Instant now) const;
+  [[nodiscard]] bool is_unwritable() const;
+
+  // For the relay of satellites. Returns how far all synced voters have applied the log and written
+  // it to disk, with this replica's digest. Returns nullopt unless this voter is synced and
+  // quorate.
+  [[nodiscard]] std::optional<Ack> voter_progress() const;
+  // Returns whether this voter is quorate, and no view is installed in its membership yet.
+  [[nodiscard]] bool is_forming_view() const;
 
   // Serializes all state that future steps depend on. Later versions of clusterd can read the
   // result (Layout::sized in base/serialize.h).

@@ -20,7 +20,8 @@ bool is_one_of(const Body& body) {
 bool needs_plan_at_once(const Body& body) {
   return properties_of(body).key.scope == DedupScope::command ||
          is_one_of<InstallView, CommitView, Leave, Synced, Demote, PowerOperationResult, FoundOff,
-                   WatchdogExpired, MigrateVm>(body);
+                   WatchdogExpired, MigrateVm, AttachSatellite, DetachSatellite, ReportSatellites>(
+             body);
 }
 
 }  // namespace

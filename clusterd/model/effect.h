@@ -36,20 +36,19 @@ struct LogLine {
 };
 
 struct EffectTypes {
-  using Variant =
-      std::variant<Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot,
-                   Protect, DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains,
-                   DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
-                   UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
-                   FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
-                   ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
-                   CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices,
-                   RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
-                   ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask,
-                   RunInGuest, RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead,
-                   RemoveBitmaps, CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
-                   DispatchReconfiguration, UnblockLibvirt, WatchMirror, RunMirrorAction,
-                   ProbeStore, ConfigureRenewer, RunVolumeJob, CancelVolumeJob, CheckPool>;
+  using Variant = std::variant<
+      Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot, Protect,
+      DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains, DispatchPower,
+      CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest, UnwatchGuest, RepairGuest,
+      DispatchMigration, CancelMigration, AdmitMigration, FinishMigration, RenewWatchdog,
+      CloseWatchdog, ResumeGuest, ConfigureHeartbeat, ExcludeFromProbes, RunResourceAgent,
+      CaptureFirmware, ForgetFirmware, CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks,
+      KeepDevices, RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
+      ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest,
+      RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
+      CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
+      UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
+      CancelVolumeJob, CheckPool, ProbeSatellites>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -59,21 +59,21 @@ struct StopRequested {
 };
 
 struct EventTypes {
-  using Variant =
-      std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced,
-                   SnapshotArrived, DomainChanged, DomainQueried, DomainsListed, VmOperationEnded,
-                   HypervisorConnection, PowerOperationEnded, FenceTestEnded, ClientRequest,
-                   ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
-                   GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
-                   CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
-                   FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
-                   BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
-                   SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
-                   ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed,
-                   SnapshotProgressed, LoadSampled, WallClockRead, CertificatesRead, StoppedVmRead,
-                   FaultsObserved, RepositoryChecked, SiteCertificateCreated, GuestAddressesChanged,
-                   ReconfigurationEnded, MirrorObserved, InputsPending, GroupStalled,
-                   RenewerReported, VolumeJobProgressed, VolumeJobEnded, PoolChecked>;
+  using Variant = std::variant<
+      ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
+      DomainChanged, DomainQueried, DomainsListed, VmOperationEnded, HypervisorConnection,
+      PowerOperationEnded, FenceTestEnded, ClientRequest, ClientGone, StopRequested,
+      MessageRejected, PeersSilent, GuestChecked, GuestRepaired, GuestRebooted, WatchdogChanged,
+      GuestResumed, StorageObserved, CopyProgress, ResourceAgentEnded, FirmwareCaptured,
+      FirmwareChanged, FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
+      BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted,
+      SiteUnreachable, ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded,
+      OffersReceived, GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled,
+      WallClockRead, CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked,
+      SiteCertificateCreated, GuestAddressesChanged, ReconfigurationEnded, MirrorObserved,
+      InputsPending, GroupStalled, RenewerReported, VolumeJobProgressed, VolumeJobEnded,
+      PoolChecked, SatellitesListed, SatellitesProbed, SatellitesConnected, RelayProgress,
+      RelayLost, NotifyFenced>;
 };
 using Event = LargeVariant<EventTypes>;
 extern template class LargeVariant<EventTypes>;

@@ -17,7 +17,7 @@
 
 namespace clusterd {
 
-// Level 2 added HealthPolicy::memory_dump.
-inline constexpr std::uint32_t kFeatureLevel = 2;
+// Level 2 added HealthPolicy::memory_dump, and level 3 added satellites.
+inline constexpr std::uint32_t kFeatureLevel = 3;
 
 }  // namespace clusterd

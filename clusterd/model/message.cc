@@ -6,6 +6,7 @@ namespace clusterd {
 namespace {
 namespace message_rows {
 
+using enum Authors;
 using enum Logging;
 using enum DedupScope;
 
@@ -24,74 +25,99 @@ DedupKey of_node(DedupScope scope, NodeId id) {
 }
 
 // A function instead of aggregate initialization, so that omitting a property does not compile.
-MessageProperties row(Logging logging, const DedupKey& key, std::optional<VmId> only_vm) {
-  return {logging, key, only_vm};
+MessageProperties row(Authors authors, Logging logging, const DedupKey& key,
+                      std::optional<VmId> only_vm) {
+  return {authors, logging, key, only_vm};
 }
 
 MessageProperties by_operator(std::uint64_t id) {
-  return row(awaited, {command, id}, kAny);
+  return row(only_voters, awaited, {command, id}, kAny);
 }
 
 MessageProperties named(DedupScope scope, const std::string& name) {
-  return row(awaited, {scope, digest_of(name).value}, kAny);
+  return row(only_voters, awaited, {scope, digest_of(name).value}, kAny);
 }
 
 auto group(const DedupKey& by_type) {
   return overloaded{
-      [by_type](const Hello&) { return row(not_logged, by_type, kAny); },
-      [by_type](const AmendHello&) { return row(not_logged, by_type, kAny); },
-      [by_type](const Ack&) { return row(not_logged, by_type, kAny); },
-      [by_type](const Snapshot&) { return row(not_logged, by_type, kAny); },
-      [by_type](const Ping&) { return row(not_logged, by_type, kAny); },
-      [by_type](const CopyProgress&) { return row(not_logged, by_type, kAny); },
-      [by_type](const ShareGuests&) { return row(not_logged, by_type, kAny); },
-      [by_type](const ShareLoad&) { return row(not_logged, by_type, kAny); },
+      [by_type](const Hello&) { return row(only_voters, not_logged, by_type, kAny); },
+      [by_type](const AmendHello&) { return row(only_voters, not_logged, by_type, kAny); },
+      [by_type](const Ack&) { return row(only_voters, not_logged, by_type, kAny); },
+      [by_type](const Snapshot&) { return row(only_voters, not_logged, by_type, kAny); },
+      [by_type](const Ping&) { return row(only_voters, not_logged, by_type, kAny); },
+      [by_type](const CopyProgress&) { return row(all_nodes, not_logged, by_type, kAny); },
+      [by_type](const ShareGuests&) { return row(all_nodes, not_logged, by_type, kAny); },
+      [by_type](const ShareLoad&) { return row(all_nodes, not_logged, by_type, kAny); },
 
-      [by_type](const InstallView&) { return row(awaited, by_type, kAny); },
-      [by_type](const CommitView&) { return row(awaited, by_type, kAny); },
-      [by_type](const Leave&) { return row(awaited, by_type, kAny); },
-      [by_type](const AnnounceFenceExit&) { return row(awaited, by_type, kAny); },
-      [by_type](const SnapshotBarrier&) { return row(awaited, by_type, kAny); },
-      [by_type](const Synced&) { return row(awaited, by_type, kAny); },
-      [](const Demote& b) { return row(awaited, of_node(demotion, b.node), kAny); },
-      [by_type](const Tick&) { return row(awaited, by_type, kAny); },
+      [by_type](const InstallView&) { return row(only_voters, awaited, by_type, kAny); },
+      [by_type](const CommitView&) { return row(only_voters, awaited, by_type, kAny); },
+      [by_type](const Leave&) { return row(all_nodes, awaited, by_type, kAny); },
+      [by_type](const AnnounceFenceExit&) { return row(all_nodes, awaited, by_type, kAny); },
+      [by_type](const SnapshotBarrier&) { return row(only_voters, awaited, by_type, kAny); },
+      [by_type](const Synced&) { return row(only_voters, awaited, by_type, kAny); },
+      [](const Demote& b) { return row(only_voters, awaited, of_node(demotion, b.node), kAny); },
+      [by_type](const Tick&) { return row(only_voters, awaited, by_type, kAny); },
+  };
+}
+
+auto satellites(const DedupKey& by_type) {
+  return overloaded{
+      [by_type](const AddSatellites&) { return row(only_voters, awaited, by_type, kAny); },
+      [by_type](const ReportSatellites&) { return row(only_voters, logged, by_type, kAny); },
+      [](const AttachSatellite& b) {
+        return row(only_voters, awaited, of_node(attachment, b.node), kAny);
+      },
+      [](const DetachSatellite& b) {
+        return row(only_voters, awaited, of_node(detachment, b.node), kAny);
+      },
   };
 }
 
 auto vms(const DedupKey& by_type) {
   return overloaded{
-      [by_type](const InventoryDone&) { return row(logged, by_type, kAny); },
-      [by_type](const ReportReadiness&) { return row(logged, by_type, kAny); },
-      [by_type](const ReportCalendar&) { return row(logged, by_type, kAny); },
-      [by_type](const ReportRepositories&) { return row(logged, by_type, kAny); },
-      [by_type](const ReportConditions&) { return row(logged, by_type, kAny); },
-      [by_type](const ReportStorage&) { return row(logged, by_type, kAny); },
+      [by_type](const InventoryDone&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const ReportReadiness&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const ReportCalendar&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const ReportRepositories&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const ReportConditions&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const ReportStorage&) { return row(all_nodes, logged, by_type, kAny); },
       [](const ReportResource& b) {
-        return row(logged, {resource_report, digest_of(b.resource).value}, kAny);
+        return row(all_nodes, logged, {resource_report, digest_of(b.resource).value}, kAny);
       },
       [](const ReportMirror& b) { return named(mirror_report, b.mirror); },
-      [](const ReportDisks& b) { return row(logged, of_vm(disk_report, b.vm), b.vm); },
-      [](const LocksReleased& b) { return row(logged, of_vm(lock_release, b.vm), b.vm); },
-      [](const GuestRebooted& b) { return row(logged, of_vm(reboot_report, b.vm), b.vm); },
-      [](const ReportVm& b) { return row(logged, of_vm(vm_report, b.vm), b.vm); },
+      [](const ReportDisks& b) { return row(all_nodes, logged, of_vm(disk_report, b.vm), b.vm); },
+      [](const LocksReleased& b) {
+        return row(all_nodes, logged, of_vm(lock_release, b.vm), b.vm);
+      },
+      [](const GuestRebooted& b) {
+        return row(all_nodes, logged, of_vm(reboot_report, b.vm), b.vm);
+      },
+      [](const ReportVm& b) { return row(all_nodes, logged, of_vm(vm_report, b.vm), b.vm); },
       [](const ReportAbsent& b) {
-        return row(logged, of_vm(absence_report, b.vms.empty() ? VmId{} : *b.vms.begin()), kAny);
+        return row(all_nodes, logged,
+                   of_vm(absence_report, b.vms.empty() ? VmId{} : *b.vms.begin()), kAny);
       },
       [](const ReportFirmware& b) {
         const auto scope = b.set == FileSet::firmware ? firmware_report : snapshot_metadata_report;
-        return row(logged, of_vm(scope, b.vm), b.vm);
+        return row(all_nodes, logged, of_vm(scope, b.vm), b.vm);
       },
-      [](const ReportDevices& b) { return row(awaited, of_vm(device_report, b.vm), kAny); },
-      [](const StartVm& b) { return row(awaited, of_vm(vm_intent, b.vm), b.vm); },
-      [](const StopVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
-      [](const MigrateVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
-      [](const ReconfigureVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const ReportDevices& b) {
+        return row(all_nodes, awaited, of_vm(device_report, b.vm), kAny);
+      },
+      [](const StartVm& b) { return row(only_voters, awaited, of_vm(vm_intent, b.vm), b.vm); },
+      [](const StopVm& b) { return row(only_voters, awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const MigrateVm& b) { return row(only_voters, awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const ReconfigureVm& b) {
+        return row(only_voters, awaited, of_vm(vm_intent, b.vm), kAny);
+      },
       [](const ReconfigurationEnded& b) {
-        return row(logged, of_operation(operation_result, b.op), kAny);
+        return row(all_nodes, logged, of_operation(operation_result, b.op), kAny);
       },
-      [](const AdmitVm& b) { return row(awaited, of_operation(migration_admission, b.op), kAny); },
+      [](const AdmitVm& b) {
+        return row(all_nodes, awaited, of_operation(migration_admission, b.op), kAny);
+      },
       [](const VmOperationResult& b) {
-        return row(logged, of_operation(operation_result, b.op), b.vm);
+        return row(all_nodes, logged, of_operation(operation_result, b.op), b.vm);
       },
   };
 }
@@ -101,13 +127,16 @@ auto backups() {
       [](const StartBackupJob& b) {
         const BackupTask& task = b.task;
         const auto number = digest_of(task.repository).value + static_cast<unsigned>(task.kind);
-        return row(awaited, {backup_intent, number, task.vm.value_or(VmId{})}, kAny);
+        return row(only_voters, awaited, {backup_intent, number, task.vm.value_or(VmId{})}, kAny);
       },
       [](const ReportBackupJob& b) {
-        return row(b.disks_read ? awaited : logged, of_operation(backup_report, b.job), kAny);
+        return row(all_nodes, b.disks_read ? awaited : logged, of_operation(backup_report, b.job),
+                   kAny);
       },
-      [](const EndBackupJob& b) { return row(logged, of_operation(backup_result, b.job), kAny); },
-      [](const ReportThawed& b) { return row(logged, of_vm(thaw_report, b.vm), b.vm); },
+      [](const EndBackupJob& b) {
+        return row(all_nodes, logged, of_operation(backup_result, b.job), kAny);
+      },
+      [](const ReportThawed& b) { return row(all_nodes, logged, of_vm(thaw_report, b.vm), b.vm); },
   };
 }
 
@@ -115,33 +144,37 @@ auto volumes() {
   return overloaded{
       [](const VolumeCommandEntry& b) { return by_operator(b.command); },
       [](const StartVolumeJob& b) {
-        return row(awaited, of_operation(volume_intent, b.job), kAny);
+        return row(only_voters, awaited, of_operation(volume_intent, b.job), kAny);
       },
       [](const VolumeJobProgressed& b) {
-        return row(logged, of_operation(volume_progress, b.op), kAny);
+        return row(all_nodes, logged, of_operation(volume_progress, b.op), kAny);
       },
       [](const VolumeJobEnded& b) {
-        return row(awaited, of_operation(operation_result, b.op), kAny);
+        return row(all_nodes, awaited, of_operation(operation_result, b.op), kAny);
       },
       [](const PoolChecked& b) {
-        return row(logged, {pool_report, digest_of(b.storage).value}, kAny);
+        return row(all_nodes, logged, {pool_report, digest_of(b.storage).value}, kAny);
       },
   };
 }
 
 auto sites(const DedupKey& by_type) {
   return overloaded{
-      [by_type](const ShareReplication&) { return row(not_logged, by_type, kAny); },
+      [by_type](const ShareReplication&) { return row(only_voters, not_logged, by_type, kAny); },
       [](const ReportSiteContact& b) { return named(site_contact, b.site); },
       [](const ReportSiteSilent& b) { return named(site_contact, b.site); },
-      [by_type](const RenewSiteCertificates&) { return row(awaited, by_type, kAny); },
+      [by_type](const RenewSiteCertificates&) { return row(only_voters, awaited, by_type, kAny); },
       [](const ChangeReceivingNode& b) { return named(plan_receiving_node, b.plan); },
       [](const ReportPoints& b) { return named(plan_points, b.plan); },
       [](const ApplyOffer& b) { return named(plan_offer, b.site); },
       [](const ReportOfferStatus& b) { return named(plan_status, b.plan); },
-      [](const ReportAfterStart& b) { return row(logged, of_vm(after_start_report, b.vm), b.vm); },
+      [](const ReportAfterStart& b) {
+        return row(only_voters, logged, of_vm(after_start_report, b.vm), b.vm);
+      },
       [](const AdvancePlan& b) { return named(plan_step, b.plan); },
-      [](const ReportSiteTask& b) { return row(awaited, of_vm(plan_task, b.vm), kAny); },
+      [](const ReportSiteTask& b) {
+        return row(only_voters, awaited, of_vm(plan_task, b.vm), kAny);
+      },
       [](const PairSiteEntry& b) { return by_operator(b.command); },
       [](const StartSiteTest& b) { return named(site_test_start, b.plan); },
       [](const ReportSiteTest& b) { return named(site_test_report, b.plan); },
@@ -153,28 +186,28 @@ auto sites(const DedupKey& by_type) {
 auto fencing(const DedupKey& by_type) {
   return overloaded{
       [](const OperatePower& b) {
-        return row(awaited, of_node(power_intent, b.target.node), kAny);
+        return row(only_voters, awaited, of_node(power_intent, b.target.node), kAny);
       },
       [](const PowerOperationResult& b) {
-        return row(logged, of_operation(operation_result, b.op), kAny);
+        return row(only_voters, logged, of_operation(operation_result, b.op), kAny);
       },
       [](const FoundOff& b) {
-        return row(awaited, of_node(power_off_report, b.target.node), kAny);
+        return row(only_voters, awaited, of_node(power_off_report, b.target.node), kAny);
       },
       [](const NotifyFenced& b) {
-        return row(awaited, of_node(fenced_notification, b.host.node), kAny);
+        return row(only_voters, awaited, of_node(fenced_notification, b.host.node), kAny);
       },
-      [by_type](const ReportWatchdog&) { return row(awaited, by_type, kAny); },
+      [by_type](const ReportWatchdog&) { return row(only_voters, awaited, by_type, kAny); },
       [](const WatchdogExpired& b) {
         const DedupScope scope = b.agreed ? watchdog_agreement : watchdog_report;
-        return row(awaited, of_node(scope, b.host.node), kAny);
+        return row(only_voters, awaited, of_node(scope, b.host.node), kAny);
       },
   };
 }
 
 auto tasks() {
   const auto ends = [](const TaskId& task) {
-    return row(awaited, {task_end, task.part, {}, task.entry}, kAny);
+    return row(only_voters, awaited, {task_end, task.part, {}, task.entry}, kAny);
   };
   return overloaded{
       [](const CancelTaskEntry& b) { return by_operator(b.command); },
@@ -191,7 +224,11 @@ auto commands() {
   return overloaded{
       [](const ChangeConfiguration& b) { return by_operator(b.command); },
       [](const VmCommandEntry& b) { return by_operator(b.command); },
-      [](const NodeCommandEntry& b) { return by_operator(b.command); },
+      [](const NodeCommandEntry& b) {
+        // A satellite takes no commands, but announces the shutdown of its host.
+        const bool announces = b.kind == NodeCommandKind::drain && b.for_shutdown;
+        return row(announces ? all_nodes : only_voters, awaited, {command, b.command}, kAny);
+      },
       [](const ClusterCommandEntry& b) { return by_operator(b.command); },
       [](const RestoreCommandEntry& b) { return by_operator(b.command); },
       [](const MirrorCommandEntry& b) { return by_operator(b.command); },
@@ -207,8 +244,8 @@ auto commands() {
 MessageProperties properties_of(const Body& body) {
   using namespace message_rows;
   const DedupKey by_type{DedupScope::message_type, body.index()};
-  return std::visit(overloaded{group(by_type), vms(by_type), backups(), volumes(), sites(by_type),
-                               fencing(by_type), tasks(), commands()},
+  return std::visit(overloaded{group(by_type), satellites(by_type), vms(by_type), backups(),
+                               volumes(), sites(by_type), fencing(by_type), tasks(), commands()},
                     body);
 }
 

@@ -16,6 +16,7 @@
 #include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/cluster/membership.h"
+#include "clusterd/model/cluster/satellite.h"
 #include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/credential.h"
@@ -58,7 +59,8 @@ struct BodyTypes {
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
       ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
-      AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry>;
+      AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
+      AttachSatellite, DetachSatellite, ReportSatellites>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;
@@ -68,9 +70,18 @@ struct Message {
   Incarnation incarnation;  // the sending daemon
   ClusterTime stamp;        // the sender's cluster time (R15)
   Body body;
+  // Set by the relay of a satellite. `epoch` and `incarnation` are then those of the satellite.
+  std::optional<RelayedFrom> relayed = {};
 
-  CLUSTERD_FIELDS(s.epoch, s.incarnation, s.stamp, s.body);
+  // Returns the node that has written this message, which `sender` has multicast.
+  [[nodiscard]] NodeId author(NodeId sender) const { return relayed ? relayed->node : sender; }
+
+  CLUSTERD_FIELDS(s.epoch, s.incarnation, s.stamp, s.body, s.relayed);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 4 : 5; }
 };
+
+// The kinds of node that may write a message (R40).
+enum class Authors : std::uint8_t { only_voters, all_nodes };
 
 enum class Logging : std::uint8_t {
   not_logged,
@@ -121,9 +132,11 @@ enum class DedupScope : std::uint8_t {
   volume_intent,
   volume_progress,
   pool_report,
+  attachment,
+  detachment,
 };
 constexpr DedupScope enum_last(DedupScope) {
-  return DedupScope::pool_report;
+  return DedupScope::detachment;
 }
 
 // A daemon does not send a message while another one with an equal key is in flight.
@@ -138,6 +151,7 @@ struct DedupKey {
 };
 
 struct MessageProperties {
+  Authors authors;
   Logging logging;
   DedupKey key;
   // Set if the entry changes only this VM: no other VM, no declaration, neither the view nor a
@@ -157,6 +171,10 @@ struct MessageProperties {
 }
 [[nodiscard]] inline DedupKey dedup_key(const Body& body) {
   return properties_of(body).key;
+}
+// Returns whether the entry may make a daemon, and thus a new boot, a member of the view.
+[[nodiscard]] inline bool may_admit_members(const Body& body) {
+  return std::holds_alternative<InstallView>(body) || std::holds_alternative<AttachSatellite>(body);
 }
 // Returns the id of the client request behind an operator's command; nullopt for other messages.
 [[nodiscard]] inline std::optional<std::uint64_t> command_id(const Body& body) {

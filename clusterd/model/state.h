@@ -22,6 +22,7 @@
 #include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/cluster/membership.h"
+#include "clusterd/model/cluster/satellite.h"
 #include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/config/declarations.h"
@@ -141,6 +142,7 @@ struct ClusterState {
   VolumeState volumes;
   std::vector<Acknowledgement> acknowledgements;  // the next command removes the expired ones
   DrillState drill;
+  SatelliteTable satellites;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -155,7 +157,8 @@ struct ClusterState {
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
-                  s.acknowledgements, s.drill);
+                  s.acknowledgements, s.drill, s.satellites);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 32 : 33; }
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

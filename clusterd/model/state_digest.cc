@@ -28,6 +28,7 @@ Digest safety_digest(const ClusterState& state) {
   add(state.position, state.time, state.view, state.untrusted_after, state.disarm, state.shut_down,
       state.config.version, state.nodes, state.vms.digest(state.feature_level), state.next_event,
       state.durable_floor);
+  if (state.feature_level >= kSatelliteLevel) add(state.satellites);
   return hasher.digest();
 }
 

@@ -80,6 +80,7 @@ struct Registration {
 #include "clusterd/notices/review.h"
 #include "clusterd/notices/room.h"
 #include "clusterd/notices/runtime.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/scripting.h"
 #include "clusterd/notices/sensors.h"

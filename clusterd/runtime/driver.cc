@@ -43,7 +43,10 @@ Driver::Driver(const NodeIdentity& self, Loaded loaded, DriverPorts ports,
       record_bytes_(loaded.records < kReplayedPerSnapshot ? 0 : kBytesPerSnapshot),
       controller_(self, std::move(loaded.start), now),
       outbox_(ports.group, self.incarnation),
-      now_(now) {}
+      now_(now) {
+  CLUSTERD_ASSERT(self.kind == NodeKind::voter || ports.links != nullptr);
+  if (ports.links != nullptr) open_links(*ports.links, controller_.is_unwritable());
+}
 
 // ---- inputs ----------------------------------------------------------------------------------
 
@@ -84,7 +87,7 @@ bool Driver::idle() const {
 
 Instant Driver::next_deadline() const {
   if (!idle()) return now_;
-  return controller_.next_deadline();
+  return std::min(controller_.next_deadline(), next_link_deadline());
 }
 
 void Driver::run_pending(Instant now) {
@@ -94,7 +97,10 @@ void Driver::run_pending(Instant now) {
   for (int round = 0; round < kRounds && !exited_ && !next_turn_; ++round) {
     sockets_empty = !callbacks_.poll || callbacks_.poll();
     drain();
-    if (exited_ || !sockets_empty || !idle()) continue;
+    const bool is_drained = !exited_ && sockets_empty && idle();
+    if (is_drained) expire_links();
+    advance_links();
+    if (!is_drained) continue;
     step(InputsDrained{});
     if (idle()) break;
   }
@@ -130,6 +136,7 @@ void Driver::drain() {
 void Driver::handle(ViewChanged& view) {
   reassembly_.reset();
   outbox_.drop_all();
+  if (relay_) relay_->on_view_change();
   last_view_ = view;
   ++views_;
   step(std::move(view));
@@ -192,6 +199,7 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
   }
   ++counters_.delivered;
   auto& message = std::get<Message>(decoded);
+  if (relay_) relay_->on_delivered(sender.node, message, bytes);
   if (auto* snapshot = std::get_if<Snapshot>(&message.body)) {
     // Only a joining node needs the snapshot, which may take megabytes to decode.
     if (controller_.local_view().active || store_too_new_) return;
@@ -216,6 +224,7 @@ void Driver::deliver(GroupMember sender, const std::string& bytes) {
 void Driver::step_with_message(GroupMember sender, Message message, Digest digest,
                                std::string record) {
   record_ = std::move(record);
+  before_record_ = controller_.state().position;
   step(Delivered{sender, std::move(message), digest});
   record_.clear();
   if (callbacks_.applied) callbacks_.applied(controller_.state());
@@ -287,6 +296,7 @@ void Driver::send(const Message& message) {
     return;
   }
   ++counters_.sent;
+  if (uplink_) return uplink_->send(encode(message, controller_.state().feature_level));
   const auto content = std::holds_alternative<Snapshot>(message.body) ? Outbox::Content::snapshot
                                                                       : Outbox::Content::other;
   if (!outbox_.send(encode(message, controller_.state().feature_level), content)) {
@@ -303,6 +313,7 @@ void Driver::execute(const AppendToLog&) {
   ++records_;
   record_bytes_ += record_.size();
   if (compaction_) compaction_->records.push_back(record_);
+  if (relay_) relay_->on_applied(before_record_, record_, now_);
 }
 
 void Driver::execute(const SyncLog& effect) {

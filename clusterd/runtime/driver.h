@@ -30,6 +30,7 @@
 #include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
 #include "clusterd/ports/resource_checker.h"
+#include "clusterd/ports/satellite_links.h"
 #include "clusterd/ports/site_link.h"
 #include "clusterd/ports/store.h"
 #include "clusterd/ports/volumes.h"
@@ -39,11 +40,13 @@
 #include "clusterd/runtime/outbox.h"
 #include "clusterd/runtime/reassembly.h"
 #include "clusterd/runtime/recorder.h"
+#include "clusterd/runtime/relay.h"
+#include "clusterd/runtime/uplink.h"
 
 namespace clusterd {
 
 struct DriverPorts {
-  Group& group;
+  Group& group;  // a satellite does not use it
   Store& store;
   Hypervisor& hypervisor;
   Fencer& fencer;
@@ -61,6 +64,7 @@ struct DriverPorts {
   LoadSampler* load = nullptr;          // nullptr: the load is not measured
   Mirrors* mirrors = nullptr;           // nullptr: no mirror can be used
   Volumes* volumes = nullptr;           // nullptr: no volume job ends, and no storage responds
+  SatelliteLinks* links = nullptr;      // nullptr: this voter relays for no satellite
 };
 
 // Work for another thread. It returns what remains to be done on the main loop's thread.
@@ -78,8 +82,8 @@ struct DriverCallbacks {
   // (R21). If this fails, the Exit effect is ignored.
   std::function<Status()> renew_boot;
   std::function<void(int code, const std::string& reason)> exit;  // `reason` is like a log line
-  // A message was rejected. `reason` is the name of a WireFault, "fragment", "snapshot", or "own"
-  // for an invalid message that this daemon created.
+  // A message was rejected. `reason` is the name of a WireFault, "fragment", "snapshot", "link" for
+  // a frame of a satellite or a relay, or "own" for an invalid message that this daemon created.
   std::function<void(NodeId sender, std::string_view reason)> rejected;
   std::function<void(const ClusterState&, const LocalView&)> state;  // after each run_pending()
   std::function<void(const ClusterState&)> applied;                  // after each delivered message
@@ -99,7 +103,7 @@ struct DriverCounters {
   friend bool operator==(const DriverCounters&, const DriverCounters&) = default;
 };
 
-class Driver final : public GroupListener, public EventSink {
+class Driver final : public GroupListener, public LinkListener, public EventSink {
  public:
   // A snapshot is written after this many log records, or bytes of records. A large state needs
   // more records, so that the cost of the snapshots for each record does not grow with it.
@@ -126,6 +130,8 @@ class Driver final : public GroupListener, public EventSink {
   void on_message(GroupMember sender, std::string_view bytes) override;
   void on_lost(const std::string& reason) override;
   void on_writable() override;
+  void on_frame(LinkId link, std::string_view bytes) override;
+  void on_closed(LinkId link) override;
   void post(Event event) override;
 
   // Returns true after an Exit effect or a fatal error. The driver then ignores all input.
@@ -147,8 +153,15 @@ class Driver final : public GroupListener, public EventSink {
   struct JobEnded {
     std::function<void()> finish;
   };
+  struct FrameReceived {
+    LinkId link;
+    std::string bytes;
+  };
+  struct LinkClosed {
+    LinkId link;
+  };
   using GroupInput = std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent,
-                                  GroupStalled, JobEnded>;
+                                  GroupStalled, JobEnded, FrameReceived, LinkClosed>;
   // A periodic snapshot that is being encoded.
   struct Compaction {
     std::vector<std::string> records;  // appended after the state was copied
@@ -248,6 +261,15 @@ class Driver final : public GroupListener, public EventSink {
   void receive_snapshot(NodeId sender, Snapshot snapshot);
   void report_transfer_progress();
 
+  // These are in driver_satellites.cc.
+  void open_links(SatelliteLinks& links, bool unwritable);
+  void handle(FrameReceived& frame);
+  void handle(LinkClosed& closed);
+  void expire_links();
+  void advance_links();
+  [[nodiscard]] Instant next_link_deadline() const;
+  void execute(const ProbeSatellites& effect);
+
   void send(const Message& message);
   void fail(Notice reason);
   void log(const Notice& line);
@@ -263,6 +285,8 @@ class Driver final : public GroupListener, public EventSink {
   Controller controller_;
   Outbox outbox_;
   Reassembly reassembly_;
+  std::optional<Relay> relay_;    // only on a voter
+  std::optional<Uplink> uplink_;  // only on a satellite
   Instant now_;
   Fifo<GroupInput> group_inputs_;
   std::mutex posted_mutex_;
@@ -274,6 +298,7 @@ class Driver final : public GroupListener, public EventSink {
   Instant pending_reported_at_;
   // The log record of the message that is being delivered; empty at other times.
   std::string record_;
+  Position before_record_;  // of the replica, before that message
   // If it is set, run_pending() returns, and its next call begins with it. The stages of a large
   // configuration change or checkpoint thus have a turn of the main loop each.
   std::function<void()> next_turn_;

@@ -76,7 +76,7 @@ std::optional<ClusterState> read_cluster(const std::string& declarations, std::i
 
 void fail_node(ClusterState& state, NodeId id) {
   const NodeBoot host{id, state.nodes.at(id).boot};
-  state.view.members.erase(id);
+  state.view.voters.erase(id);
   record_death(state, kNodeObserver, host, DeathCause::fenced, notice::death_assumed());
 }
 

@@ -74,8 +74,8 @@ struct Step {
     return !rejection ? std::get_if<T>(&entry.message.body) : nullptr;
   }
   [[nodiscard]] const Member* member(NodeId id) const {
-    const auto found = before.view.members.find(id);
-    return found == before.view.members.end() ? nullptr : &found->second;
+    const auto found = before.view.voters.find(id);
+    return found == before.view.voters.end() ? nullptr : &found->second;
   }
   [[nodiscard]] bool synced(NodeId id) const {
     return member(id) != nullptr && member(id)->phase == MemberPhase::synced;
@@ -414,8 +414,8 @@ void check_deaths(const Step& step, NodeId id, const NodeState& was, const NodeS
     const NodeBoot host{id, boot};
     if (was.dead.contains(boot)) continue;
     REQUIRE(step.world.has_ended(host));
-    const auto member = step.after.view.members.find(id);
-    REQUIRE((member == step.after.view.members.end() || member->second.boot != boot));
+    const auto member = step.after.view.voters.find(id);
+    REQUIRE((member == step.after.view.voters.end() || member->second.boot != boot));
     if (death.cause == DeathCause::fenced) check_fenced(step, id, boot);
     if (death.cause == DeathCause::new_boot) REQUIRE(step.did<InstallView>() != nullptr);
     if (death.cause == DeathCause::operator_confirmation)
@@ -478,11 +478,11 @@ void check_nodes(const Step& step) {
       REQUIRE(is.loss->boot == is.boot);
       REQUIRE_FALSE(is.dead.contains(is.boot));
       // The boot of a member is unknown until its Hello arrives.
-      const auto member = step.after.view.members.find(id);
-      REQUIRE((member == step.after.view.members.end() || member->second.boot != is.boot));
+      const auto member = step.after.view.voters.find(id);
+      REQUIRE((member == step.after.view.voters.end() || member->second.boot != is.boot));
     }
   }
-  for (const auto& [id, member] : step.after.view.members) {
+  for (const auto& [id, member] : step.after.view.voters) {
     if (member.phase == MemberPhase::synced) {
       REQUIRE_FALSE(is_dead(step.after.nodes, {id, member.boot}));
     }
@@ -495,8 +495,8 @@ void check_view(const Step& step) {
   if (step.did<InstallView>() == nullptr) {
     ActiveView same = step.before.view;
     same.authority = step.after.view.authority;
-    for (auto& [id, member] : same.members) {
-      const Member& is = step.after.view.members.at(id);
+    for (auto& [id, member] : same.voters) {
+      const Member& is = step.after.view.voters.at(id);
       if (is.phase != member.phase) {
         const bool joined = step.did<Synced>() != nullptr && id == step.entry.sender &&
                             member.phase == MemberPhase::joining && is.phase == MemberPhase::synced;
@@ -519,9 +519,9 @@ void check_view(const Step& step) {
   std::uint64_t ours = step.after.view.device_votes;
   bool others_gone = true;
   for (const auto& [id, votes] : step.after.view.votes) {
-    const auto member = step.after.view.members.find(id);
+    const auto member = step.after.view.voters.find(id);
     all += votes;
-    if (member != step.after.view.members.end() && member->second.phase == MemberPhase::synced) {
+    if (member != step.after.view.voters.end() && member->second.phase == MemberPhase::synced) {
       ours += votes;
       continue;
     }
@@ -613,6 +613,8 @@ std::vector<std::size_t> rare_kinds(Tally& tally) {
     if (kind == Body(ShareReplication{}).index() || kind == Body(ShareLoad{}).index()) continue;
     if (kind == Body(ShareGuests{}).index()) continue;
     if (kind == Body(AmendHello{}).index()) continue;
+    // RandomCluster has only voters. The seeds of sim.satellites apply these entries.
+    if (kind >= Body(AddSatellites{}).index() && kind <= Body(ReportSatellites{}).index()) continue;
     if (tally.accepted[kind] < 10) rare.push_back(kind);
   }
   return rare;

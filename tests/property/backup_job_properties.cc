@@ -20,7 +20,7 @@ void check_jobs(const ClusterState& state) {
                                job.task.kind == BackupJobKind::scan || job.task.concerns_snapshot();
     if (!job.run || has_own_slots) continue;
     REQUIRE(nodes.insert(job.run->executor.node).second);
-    REQUIRE(state.view.members.contains(job.run->executor.node));
+    REQUIRE(state.view.voters.contains(job.run->executor.node));
     exclusive = exclusive || is_exclusive(job.task.kind);
     if (job.task.kind != BackupJobKind::backup || job.run->cancelled || job.run->may_seal) continue;
     const VmState& vm = state.vms.at(*job.task.vm);

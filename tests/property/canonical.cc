@@ -150,6 +150,12 @@ TEST_CASE("canonical property: states survive a round trip, and damage is detect
       std::erase_if(state.tasks.open, [](const auto& task) { return !task.second.status; });
       std::erase_if(state.tasks.ended,
                     [](const Task& task) { return !task.result || !task.ended; });
+      // A satellite in the view is in the table of satellites, and that is among the nodes.
+      for (const auto& [id, member] : state.view.satellites) {
+        state.view.voters.erase(id);
+        state.satellites.nodes[id];
+      }
+      for (const auto& [id, satellite] : state.satellites.nodes) state.nodes[id];
     }
     const std::string bytes = encode_state(state);
     const auto decoded = decode_state(bytes);

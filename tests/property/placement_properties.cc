@@ -202,8 +202,8 @@ class Oracle {
 
   bool takes_vms(NodeId id) const {
     const NodeState& node = state_.nodes.at(id);
-    const auto member = state_.view.members.find(id);
-    return member != state_.view.members.end() && member->second.inventory_done &&
+    const auto member = state_.view.voters.find(id);
+    return member != state_.view.voters.end() && member->second.inventory_done &&
            node.facts.problem.empty() && node.settle_until <= state_.time &&
            state_.config.nodes.count(node.name) != 0;
   }

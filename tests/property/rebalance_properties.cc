@@ -69,7 +69,7 @@ ClusterBuilder random_cluster(Prng& prng) {
 void make(ClusterState& state, const PlannedMigration& move) {
   VmState& vm = state.vms.at(move.vm);
   const ObservedState observed = vm.holders.begin()->second;
-  vm.holders = {{NodeBoot{move.to, state.view.members.at(move.to).boot}, observed}};
+  vm.holders = {{NodeBoot{move.to, state.view.voters.at(move.to).boot}, observed}};
 }
 
 std::vector<NodeId> layout(const ClusterState& state) {

@@ -212,7 +212,7 @@ void Group::check_dispatch(const Daemon& daemon, const OpId& op) {
   const ClusterState& state = daemon.controller->state();
   REQUIRE(dispatched_.insert({daemon.self.incarnation, op}).second);
   REQUIRE(op.epoch <= state.position.epoch);
-  for (const auto& [id, known] : state.view.members) {
+  for (const auto& [id, known] : state.view.voters) {
     const Daemon& other = daemons_.at(id);
     // A daemon that has crashed since may have acknowledged the entry before the crash.
     if (known.phase != MemberPhase::synced || known.incarnation != other.self.incarnation) continue;

@@ -34,7 +34,7 @@ void check_vm(const ClusterState& state, const VmReport& report) {
   } else if (report.start_blocked && vm.operation) {  // a retry keeps the state of the failure
     REQUIRE((!gone || vm.operation->kind == VmOpKind::start));
   } else if (report.state == VmStatus::unknown && vm.holders.empty() && !vm.operation) {
-    const auto is_absent = [&](NodeId node) { return !state.view.members.contains(node); };
+    const auto is_absent = [&](NodeId node) { return !state.view.voters.contains(node); };
     REQUIRE(std::ranges::any_of(vm.awaiting, is_absent));
   } else {
     REQUIRE(gone == (vm.holders.empty() && !vm.operation));
@@ -56,8 +56,8 @@ void check_node(const ClusterState& state, const NodeReport& report) {
     return known.second.name == report.name;
   });
   REQUIRE(node != state.nodes.end());
-  const auto member = state.view.members.find(node->first);
-  const bool present = member != state.view.members.end();
+  const auto member = state.view.voters.find(node->first);
+  const bool present = member != state.view.voters.end();
   if (report.state == NodeStatus::online) {
     REQUIRE(present);
     REQUIRE(member->second.phase == MemberPhase::synced);
@@ -90,7 +90,7 @@ void check_mirror(const ClusterState& state, const StatusReport& report) {
   }
   for (const auto& [node, copy] : state.mirrors.at(mirror.name).copies) {
     REQUIRE(copy.state == CopyState::current);
-    REQUIRE(state.view.members.at(node).incarnation == copy.reporter);
+    REQUIRE(state.view.voters.at(node).incarnation == copy.reporter);
     REQUIRE(copy.observed.value().facts.disk == MirrorDisk::up_to_date);
   }
 }

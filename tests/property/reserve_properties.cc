@@ -245,8 +245,8 @@ class Oracle {
 
   bool is_online(NodeId id) const {
     const NodeState& node = state_.nodes.at(id);
-    const auto member = state_.view.members.find(id);
-    return member != state_.view.members.end() && member->second.inventory_done &&
+    const auto member = state_.view.voters.find(id);
+    return member != state_.view.voters.end() && member->second.inventory_done &&
            !node.maintenance && node.facts.problem.empty() &&
            state_.config.nodes.count(node.name) != 0;
   }

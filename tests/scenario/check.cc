@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/alarms.h"
@@ -257,7 +258,8 @@ std::string Player::check_vm(const Words& condition) const {
   throw Failure("expected on, with, nowhere, held by, state, reason or health, not '{}'", what);
 }
 
-// n1 on | off | active | waiting PATTERN | state lost | reason PATTERN | runs undeclared vm9
+// n1 on | off | active | waiting PATTERN | state lost | reason PATTERN | runs undeclared vm9 |
+// quorate | relay n2 | suspect
 std::string Player::check_node(const Words& condition) const {
   const sim::SimNode& at = node(condition[0]);
   const std::string& what = word(condition, 1);
@@ -269,9 +271,18 @@ std::string Player::check_node(const Words& condition) const {
     const LocalView local = at.local();
     return local.active && local.quorate ? "" : "it is not: " + render(local.waiting);
   }
+  if (what == "quorate") return at.running() && at.local().quorate ? "" : "it is not";
   if (what == "waiting") {
     const Pattern pattern(condition, 2);
     return at.running() ? check_notice(pattern, at.local().waiting) : "it has no daemon";
+  }
+  if (what == "relay" || what == "suspect") {
+    if (cluster().authority() == nullptr) return "no voter is active in a committed view";
+    const ClusterState& state = cluster().authority()->state();
+    if (what == "suspect") return is_suspect(state, at.id()) ? "" : "it is not";
+    const Attachment* attachment = current_attachment(state, at.id());
+    const std::string relay = attachment == nullptr ? "none" : sim::name_of(attachment->relay);
+    return relay == word(condition, 2) ? "" : "its relay is " + relay;
   }
   if (what == "runs" && word(condition, 2) == "undeclared") {
     for (const UndeclaredReport& domain : status().undeclared) {

@@ -1,4 +1,5 @@
 // The scenario commands that inject faults and send operator requests.
+#include "clusterd/codec/link_frames.h"
 #include "clusterd/codec/wire.h"
 #include "tests/scenario/player.h"
 
@@ -99,6 +100,15 @@ void Player::add_lease_paths() {
   };
 }
 
+// Multicasts the bytes as a message of `sender`. A satellite passes them to its relay.
+static void send_bytes(sim::SimCluster& cluster, const sim::SimNode& sender, std::string bytes) {
+  const bool is_sent =
+      sender.is_satellite()
+          ? cluster.links().inject(sender.id(), link::encode_to_relay(link::OwnMessage{bytes}))
+          : cluster.network().multicast(sender.id(), bytes) == SendStatus::queued;
+  if (!is_sent) throw Failure("the message cannot be sent now");
+}
+
 void Player::add_network() {
   commands_["partition"] = [this](const Words& words) { partition(words); };
   commands_["migration-ports"] = [this](const Words& w) {
@@ -131,8 +141,20 @@ void Player::add_network() {
     cluster().network().set_qdevice_reachable(node(word(w, 2)).id(), up);
   };
   commands_["garbage"] = [this](const Words& w) {
-    const auto sent = cluster().network().multicast(node(word(w, 1)).id(), "CLDM?? not a message");
-    if (sent != SendStatus::queued) throw Failure("the message cannot be sent now");
+    send_bytes(cluster(), node(word(w, 1)), "CLDM?? not a message");
+  };
+  commands_["block"] = [this](const Words& w) {
+    cluster().links().set_blocked(node(word(w, 1)).id(), node(word(w, 2)).id(),
+                                  either(word(w, 3), "begins", "ends"));
+  };
+  commands_["delay-links"] = [this](const Words& w) {
+    cluster().links().set_delay(node(word(w, 1)).id(), span(word(w, 2)));
+  };
+  commands_["slow-links"] = [this](const Words& w) {
+    cluster().links().set_byte_time(node(word(w, 1)).id(), span(word(w, 2)));
+  };
+  commands_["reset-links"] = [this](const Words& w) {
+    cluster().links().reset(node(word(w, 1)).id());
   };
   commands_["forge"] = [this](const Words& words) { forge(words); };
 }
@@ -143,14 +165,14 @@ void Player::add_network() {
 //   forge n2 fence n3
 //   forge n2 confirm-dead n3   names a boot that n3 never had
 //   forge n2 install-view      marks all nodes as synced
+//   forge n2 load              an empty measurement, which even a satellite may send
 //   forge n2 tick 3h           carries a time that far in the future
 void Player::forge(const Words& words) {
   const sim::SimNode& sender = running_node(word(words, 1));
   const std::string& what = word(words, 2);
   const ClusterState& state = sender.state();
-  const auto own = state.view.members.find(sender.id());
-  Message message{state.position.epoch,
-                  own == state.view.members.end() ? Incarnation(1) : own->second.incarnation,
+  const Member* own = state.view.find(sender.id());
+  Message message{state.position.epoch, own == nullptr ? Incarnation(1) : own->incarnation,
                   state.time, Body{}};
   if (what == "install-view") {
     InstallView install;
@@ -162,6 +184,8 @@ void Player::forge(const Words& words) {
       member.phase = MemberPhase::synced;
     }
     message.body = install;
+  } else if (what == "load") {
+    message.body = ShareLoad{};
   } else if (what == "tick") {
     message.stamp = state.time + std::chrono::duration_cast<Duration>(span(word(words, 3)));
     message.body = Tick{};
@@ -179,8 +203,7 @@ void Player::forge(const Words& words) {
     }
   }
   if (words.back() == "old-epoch") message.epoch = Epoch(message.epoch.value - 1);
-  const auto sent = cluster().network().multicast(sender.id(), encode(message));
-  if (sent != SendStatus::queued) throw Failure("the message cannot be sent now");
+  send_bytes(cluster(), sender, encode(message));
 }
 
 void Player::add_devices() {

@@ -233,6 +233,7 @@ std::uint32_t count(const std::string& text) {
 const ClusterSetters& cluster_setters() {
   static const ClusterSetters kSetters = {
       {"nodes", [](auto& options, auto& v) { options.nodes = count(v); }},
+      {"satellites", [](auto& options, auto& v) { options.satellites = count(v); }},
       {"later", [](auto& options, auto& v) { options.later = count(v); }},
       {"backups", [](auto& options, auto& v) { options.backups = count(v); }},
       {"vms", [](auto& options, auto& v) { options.vms = count(v); }},

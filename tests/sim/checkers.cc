@@ -352,13 +352,24 @@ void Checkers::check_healthy(const SimHost& host, NodeId target) {
   if (victim == view.state->nodes.end() || !victim->second.power) return;
   const PowerOperation& fence = *victim->second.power;
   const auto& nodes = view.state->nodes;
+  const auto& satellites = view.state->satellites.nodes;
+  const auto lost_satellites = std::ranges::count_if(satellites, [&](const auto& satellite) {
+    const auto& loss = nodes.at(satellite.first).loss;
+    return loss && !loss->shut_down_cleanly && loss->at <= fence.id.index &&
+           satellite.second.suspect;
+  });
+  if (lost_satellites > std::max<std::ptrdiff_t>(3, std::ssize(satellites) / 10)) {
+    fail("S6", fmt::format("{} fences {} although {} satellites are lost", name_of(host.id),
+                           name_of(target), lost_satellites));
+  }
   const auto lost = std::count_if(nodes.begin(), nodes.end(), [&](const auto& node) {
     const auto& loss = node.second.loss;
+    if (satellites.contains(node.first)) return false;
     // Compare log positions too, because cluster time may not have advanced (seed 35209).
     return loss && !loss->cold_start && loss->at <= fence.id.index && loss->since <= fence.since &&
            fence.since - loss->since <= kRecentLoss;
   });
-  const std::size_t hosts = env_.world.hosts().size();
+  const std::size_t hosts = env_.world.hosts().size() - satellites.size();
   if (static_cast<std::size_t>(lost) * 100 <= hosts * (100 - rules_.min_healthy_percent)) return;
   fail("S6", fmt::format("{} fences {} although {} of {} nodes were lost recently (min_healthy)",
                          name_of(host.id), name_of(target), lost, hosts));
@@ -404,7 +415,8 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   }
   run.process = process;
   run.last = at;
-  check_flood(node, run, state);
+  // A satellite that returns applies all the entries that it has missed at once.
+  if (!state.satellites.nodes.contains(node)) check_flood(node, run, state);
   follow_declared_disks(state);
   const auto where = [&] {
     return name_of(node) + " at " + std::to_string(at.epoch.value) + "." +
@@ -412,7 +424,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   };
   // Two partitions may reach the same position. The members' incarnations distinguish them.
   std::uint64_t runs = 0;
-  for (const auto& [id, member] : state.view.members) runs += id.value + member.incarnation.value;
+  for (const auto& [id, member] : state.view.voters) runs += id.value + member.incarnation.value;
   const auto key = std::tuple(at.epoch, at.index, runs);
   if (chain_at_.try_emplace(key, at.chain).first->second != at.chain) {
     fail("S5", where() + " and another member of the same view have applied different entries");

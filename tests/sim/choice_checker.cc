@@ -37,13 +37,13 @@ ConditionPolicy policy_on(const ClusterState& state, NodeId node, const VmDeclar
 
 // Returns whether nothing at all is wrong with the node.
 bool is_flawless(const ClusterState& state, NodeId id) {
-  const auto member = state.view.members.find(id);
-  if (member == state.view.members.end()) return false;
+  const Member* member = member_of(state, id);
+  if (member == nullptr || is_suspect(state, id)) return false;
   const NodeState& node = state.nodes.at(id);
   const bool has_storages =
       std::ranges::none_of(node.storages, [](const auto& one) { return one.second.lost; });
-  return member->second.phase == MemberPhase::synced && member->second.inventory_done &&
-         state.config.nodes.contains(node.name) && !node.dead.contains(member->second.boot) &&
+  return member->phase == MemberPhase::synced && member->inventory_done &&
+         state.config.nodes.contains(node.name) && !node.dead.contains(member->boot) &&
          node.conditions.empty() && !node.maintenance && !node.clean_shutdown && !node.loss &&
          !node.power && node.settle_until <= state.time && !quarantined_until(node, state.time) &&
          !node.correlated_failure && !node.facts.no_quorum && node.facts.problem.empty() &&
@@ -61,7 +61,7 @@ bool reaches_disks(const ClusterState& state, VmId id, NodeId node) {
     }
     const MirrorCopy& copy = mirror.copies.at(node);
     return copy.state == CopyState::current && copy.observed &&
-           copy.reporter == state.view.members.at(node).incarnation &&
+           copy.reporter == state.view.voters.at(node).incarnation &&
            copy.observed->facts.disk == MirrorDisk::up_to_date &&
            copy.observed->facts.is_connected();
   });

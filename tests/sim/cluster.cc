@@ -67,7 +67,7 @@ SimCluster::SimCluster(SimOptions options)
       network_(env_, options_.network),
       checkers_(std::make_unique<Checkers>(
           env_, [this](NodeId id) { return view(id); },
-          [this](NodeId a, NodeId b) { return network_.together_for(a, b); })),
+          [this](NodeId a, NodeId b) { return together_for(a, b); })),
       devices_(env_, [this](NodeId id, bool on) { power(id, on); }) {
   env_.trace.keep(options_.trace_lines);
   env_.trace.echo(options_.echo);
@@ -100,7 +100,7 @@ SimCluster::SimCluster(SimOptions options)
     const auto* announcement = std::get_if<AnnounceFenceExit>(&body);
     // A stalled ring holds back the reports on which the log then rejects the announcement.
     if (announcement != nullptr && announcement->cause == FenceExitCause::lost_storage &&
-        network_.together_for(node.id(), node.id()) != SimTime(0)) {
+        together_for(node.id(), node.id()) != SimTime(0)) {
       checkers_->on_exit_for_storage(node.host());
     }
   };
@@ -128,13 +128,13 @@ SimCluster::SimCluster(SimOptions options)
   }
   for (std::uint32_t number = 1; number <= options_.nodes; ++number) {
     SimHost& host = env_.world.add(NodeId(number), MachineId{env_.uuid()});
-    network_.add(host);
+    number > options_.voters() ? network_.add_satellite(host) : network_.add(host);
     devices_.add("bmc-" + name_of(host.id), host.id);
     for (const std::string& outlet : outlets_of(name_of(host.id))) {
       devices_.add(outlet, host.id, true);
     }
-    nodes_[host.id] =
-        std::make_unique<SimNode>(env_, host, network_, devices_, *checkers_, options_.node, hooks);
+    nodes_[host.id] = std::make_unique<SimNode>(env_, host, network_, links_, devices_, *checkers_,
+                                                options_.node, hooks);
     if (options_.old.contains(number)) nodes_[host.id]->install(1);
     if (options_.facts) options_.facts(number, nodes_[host.id]->hypervisor().facts());
   }
@@ -142,6 +142,7 @@ SimCluster::SimCluster(SimOptions options)
     const auto file = yielding_.find(id);
     return file != yielding_.end() && file->second == node(id).host().session;
   };
+  network_.on_topology_changed = [this] { links_.topology_changed(); };
   waits_.start();
 }
 
@@ -155,10 +156,23 @@ DaemonView SimCluster::view(NodeId id) const {
   view.responsive_for = node.responsive_for();
   view.local = node.local();
   view.state = &node.state();
+  if (node.is_satellite()) {
+    // It may act for 10 s after it has last received anything, as measured by a slow clock (R40).
+    view.reported_for = links_.silent_for(id) - milliseconds(10400);
+    return view;
+  }
   const auto reported = network_.reported(id);
   view.reported_quorate = reported.quorate;
   view.reported_for = env_.queue.now() - reported.since;
   return view;
+}
+
+SimTime SimCluster::together_for(NodeId voter, NodeId other) const {
+  if (!network_.is_satellite(other)) return network_.together_for(voter, other);
+  const auto relay = links_.relay_of(other);
+  if (!relay) return SimTime(0);
+  const NodeId member = voter == other ? relay->voter : voter;
+  return std::min(relay->working_for, network_.together_for(member, relay->voter));
 }
 
 // Traces each history event once, when the first member applies it. If histories diverge, the
@@ -300,9 +314,10 @@ std::pair<VmDeclaration, std::string> SimCluster::new_vm(std::uint32_t number) c
 }
 
 std::string SimCluster::bootstrap() {
-  const std::uint32_t initial_nodes = options_.nodes - options_.later;
+  const std::uint32_t initial_nodes = options_.voters() - options_.later;
   const auto later = nodes_.upper_bound(NodeId(initial_nodes));
-  for (auto host = later; host != nodes_.end(); ++host) network().set_listed(host->first, false);
+  const auto satellites = nodes_.upper_bound(NodeId(options_.voters()));
+  for (auto host = later; host != satellites; ++host) network().set_listed(host->first, false);
   for (auto host = nodes_.begin(); host != later; ++host) host->second->power_on();
   const auto together = [&] {
     return std::all_of(nodes_.begin(), later, [](const auto& node) {
@@ -315,12 +330,13 @@ std::string SimCluster::bootstrap() {
   if (init.code != ReplyCode::done) return "init: " + describe_reply(init);
   const auto active = [&] { return active_nodes().size() == initial_nodes; };
   if (!run_until(active, seconds(30))) return "the new cluster is not active on every node";
+  if (std::string problem = add_satellites(); !problem.empty()) return problem;
   // Wait until all nodes have reported their capacity, so that placement preferences take effect.
   run_for(seconds(3));
   ApplyConfiguration apply;
   apply.base = node(1).state().config.version;
   apply.upsert = declarations();
-  for (auto host = later; host != nodes_.end(); ++host) {
+  for (auto host = later; host != satellites; ++host) {
     apply.upsert.nodes.erase(name_of(host->first));
   }
   set_hard_rules();
@@ -339,7 +355,20 @@ std::string SimCluster::bootstrap() {
   return "";
 }
 
+std::string SimCluster::add_satellites() {
+  for (std::uint32_t number = options_.voters() + 1; number <= options_.nodes; ++number) {
+    links_.list(NodeId(number));
+    node(number).power_on();
+  }
+  const auto active = [&] { return active_nodes().size() == options_.nodes - options_.later; };
+  return run_until(active, seconds(60)) ? "" : "a satellite is not active";
+}
+
 ClientId SimCluster::send(NodeId id, ControlRequest what) {
+  const auto* command = std::get_if<NodeCommand>(&what);
+  if (options_.commands_via_voters && (command == nullptr || !command->this_node)) {
+    id = NodeId((id.value - 1) % options_.voters() + 1);
+  }
   auto* apply = std::get_if<ApplyConfiguration>(&what);
   if (apply != nullptr && node(id).running()) {
     const ClusterState& state = node(id).state();
@@ -533,6 +562,7 @@ const SimNode* SimCluster::authority() const {
   const SimNode* best = nullptr;
   for (const NodeId id : active_nodes()) {
     const SimNode* node = nodes_.at(id).get();
+    if (node->is_satellite()) continue;
     if (best == nullptr || best->state().position.index < node->state().position.index) {
       best = node;
     }
@@ -556,9 +586,10 @@ std::string SimCluster::unsettled() const {
   const ClusterState& state = best->state();
   for (const auto& [id, node] : nodes_) {
     if (!network_.is_listed(id)) continue;
-    const auto member = state.view.members.find(id);
-    if (member == state.view.members.end()) return name_of(id) + " is not a member";
-    if (member->second.phase != MemberPhase::synced) return name_of(id) + " is not synced";
+    const Member* member = member_of(state, id);
+    if (member == nullptr) return name_of(id) + " is not a member";
+    if (is_suspect(state, id)) return name_of(id) + " is suspect";
+    if (member->phase != MemberPhase::synced) return name_of(id) + " is not synced";
     if (node->state().position.chain != state.position.chain) return name_of(id) + " lags";
   }
   for (const auto& [id, node] : state.nodes) {

@@ -53,6 +53,10 @@ struct SimOptions {
   std::function<void(std::uint32_t number, HostFacts&)> facts;
   bool drains_on_shutdown = true;
   bool confirms_power_off = true;
+  std::uint32_t satellites = 0;  // the last nodes; they are added once the cluster is initialized
+  bool commands_via_voters = false;  // a command for a satellite's daemon goes to a voter instead
+
+  [[nodiscard]] std::uint32_t voters() const { return nodes - satellites; }
 };
 
 class SimCluster {
@@ -89,6 +93,7 @@ class SimCluster {
   SimNode& node(std::uint32_t number) { return *nodes_.at(NodeId(number)); }
   SimNode& node(NodeId id) { return *nodes_.at(id); }
   SimNetwork& network() { return network_; }
+  SimLinks& links() { return links_; }
   SimDevice& device(std::uint32_t number);  // the BMC of node `number`
   SimDevices& devices() { return devices_; }
   void power_cut(std::uint32_t number) { node(number).power_off(); }
@@ -119,7 +124,7 @@ class SimCluster {
   bool settle(SimTime limit);
   // Returns the nodes whose daemon is active in a committed view, in ascending order.
   [[nodiscard]] std::vector<NodeId> active_nodes() const;
-  // Returns the active node with the newest state, or nullptr if there is none.
+  // Returns the active voter with the newest state, or nullptr if there is none.
   [[nodiscard]] const SimNode* authority() const;
 
   [[nodiscard]] const Checkers& checkers() const { return *checkers_; }
@@ -134,6 +139,10 @@ class SimCluster {
 
  private:
   [[nodiscard]] DaemonView view(NodeId node) const;
+  // Like SimNetwork::together_for(). A satellite is in the group through its relay.
+  [[nodiscard]] SimTime together_for(NodeId voter, NodeId other) const;
+  // Returns a description of the failure, or an empty string.
+  [[nodiscard]] std::string add_satellites();
   [[nodiscard]] std::string guest_problem(const ClusterState& state, VmId id,
                                           const VmState& vm) const;
   void set_hard_rules();
@@ -146,6 +155,7 @@ class SimCluster {
   SimOptions options_;
   SimEnv env_;
   SimNetwork network_;
+  SimLinks links_{env_, network_};
   std::unique_ptr<Checkers> checkers_;
   ChoiceChecker choices_{env_};
   WaitChecker waits_{*this};

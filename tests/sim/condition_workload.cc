@@ -54,7 +54,7 @@ bool most_members_have(const ClusterState& state, const ConditionKey& key) {
   std::size_t with = 0;
   std::size_t without = 0;
   for (const auto& [id, node] : state.nodes) {
-    if (!state.view.members.contains(id) && !state.view.daemon_down.contains(id)) continue;
+    if (state.view.find(id) == nullptr && !state.view.daemon_down.contains(id)) continue;
     const auto declared = state.config.nodes.find(node.name);
     if (declared != state.config.nodes.end() && declared->second.role == NodeRole::quorum) continue;
     ++(node.conditions.contains(key) ? with : without);

@@ -295,7 +295,8 @@ class Describer {
     return e.quorum.quorate ? "Corosync is quorate" : "Corosync is not quorate";
   }
   std::string operator()(const Delivered& e) const {
-    return "from " + node(e.sender.node) + ": " + std::visit(*this, e.message.body);
+    return "from " + node(e.message.author(e.sender.node)) + ": " +
+           std::visit(*this, e.message.body);
   }
   std::string operator()(const InputsDrained&) const { return "inputs drained"; }
   std::string operator()(const InputsPending&) const { return "inputs pending"; }
@@ -575,6 +576,42 @@ class Describer {
     return "cancels volume attempt " + e.op.str();
   }
   std::string operator()(const CheckPool& e) const { return "checks storage " + e.storage; }
+
+  // ---- satellites ------------------------------------------------------------------------------
+  std::string nodes(const FlatSet<NodeId>& ids) const {
+    std::string text;
+    for (const NodeId id : ids) text += " " + node(id);
+    return text.empty() ? " none" : text;
+  }
+  std::string operator()(const AddSatellites& b) const {
+    return fmt::format("AddSatellites, {} of them", b.satellites.size());
+  }
+  std::string operator()(const AttachSatellite& b) const {
+    return "AttachSatellite " + node(b.node);
+  }
+  std::string operator()(const DetachSatellite& b) const {
+    return "DetachSatellite " + node(b.node);
+  }
+  std::string operator()(const ReportSatellites& b) const {
+    return "ReportSatellites, responding:" + nodes(b.responding) + "; silent:" + nodes(b.silent);
+  }
+  std::string operator()(const SatellitesListed& e) const {
+    return fmt::format("the list has {} satellites", e.satellites.size());
+  }
+  std::string operator()(const SatellitesProbed& e) const {
+    return "satellites that respond:" + nodes(e.responding);
+  }
+  std::string operator()(const SatellitesConnected& e) const {
+    return "satellites with a link:" + nodes(e.satellites);
+  }
+  std::string operator()(const ProbeSatellites& e) const {
+    return fmt::format("probes {} satellites", e.addresses.size());
+  }
+  std::string operator()(const RelayProgress& e) const {
+    return fmt::format("the voters have applied {}, and have {} on disk", e.voters.applied.value,
+                       e.voters.durable.value);
+  }
+  std::string operator()(const RelayLost& e) const { return "no relay: " + render(e.reason); }
 
   // ---- disaster recovery -----------------------------------------------------------------------
   std::string operator()(const SiteValue auto& value) const { return describe_site(value); }

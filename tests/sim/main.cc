@@ -53,6 +53,7 @@ std::string reproduce(const RunOptions& run) {
   if (run.nodes != 0) line += fmt::format(" --nodes={}", run.nodes);
   if (run.vms != 0) line += fmt::format(" --vms={}", run.vms);
   if (run.sites != 0) line += fmt::format(" --sites={}", run.sites);
+  if (run.satellites) line += " --satellites";
   line += fmt::format(" --duration={}s", run.duration / std::chrono::seconds(1));
   if (run.faults == Faults::none) line += " --calm";
   if (run.faults == Faults::every) line += " --every-fault";
@@ -225,6 +226,9 @@ int main(int argc, char** argv) {
   app.add_option("--vms", run.vms, "Number of VMs (default: drawn from the seed)");
   app.add_option("--sites", run.sites, "Number of sites (default: two in every seventh seed)")
       ->check(CLI::Range(1, 2));
+  app.add_flag("--satellites", run.satellites, "Use 3 or 5 voters and 1 to 6 satellites")
+      ->excludes("--nodes")
+      ->excludes("--sites");
   app.add_option("--duration", duration, "Time with faults: 90s, 10m, 2h")->capture_default_str();
   app.add_option("--only", only, "Numbers of the faults and commands to execute")->delimiter(',');
   app.add_option("--trace-lines", job.lines, "Trace lines to print for a violation")

@@ -88,7 +88,7 @@ void draw_mirrors(SimOptions& sim) {
   // The node that receives a plan needs a copy of all its mirrors, and a ring may have no such
   // node.
   const bool is_ring = Prng(sim.seed ^ 0x72696e67).chance(500);
-  sim.adjust = [before = std::move(sim.adjust), prng, is_ring, nodes = sim.nodes,
+  sim.adjust = [before = std::move(sim.adjust), prng, is_ring, nodes = sim.voters(),
                 vms = std::min(sim.vms, 3U)](Declarations& all) {
     if (before) before(all);
     Prng own = prng;
@@ -108,6 +108,9 @@ void draw_mirrors(SimOptions& sim) {
         if (own.chance(300)) mirror.verify_every = seconds(own.between(120, 600));
         use_mirror(all, vm, name);
       }
+    }
+    for (std::uint32_t number = nodes + 1; all.nodes.contains(name_of(NodeId(number))); ++number) {
+      all.nodes.at(name_of(NodeId(number))).mirroring.reset();  // a satellite
     }
   };
 }
@@ -344,7 +347,8 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
   ApplyConfiguration undo;
   const auto& nodes = state.config.mirrors.at(target.name).nodes;
   const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 &&
-                     !is_quorum_node(state, target.via) && prng.chance(700);
+                     !is_quorum_node(state, target.via) && !is_satellite(state, target.via) &&
+                     prng.chance(700);
   for (const auto& [name, declared] : state.config.mirrors) {
     if (moves ? declared.nodes != nodes : name != target.name) continue;
     MirrorDeclaration& mirror = change.upsert.mirrors[name] = declared;

@@ -633,8 +633,10 @@ void Nemesis::full_disk(Prng& prng) {
 // A majority always keeps its state. Otherwise only an operator could choose the valid state (R10),
 // which scenarios cover separately.
 bool Nemesis::lose_state(Prng& prng, SimNode& node) {
-  if (2 * (lost_states_ + 1) >= cluster_.options().nodes) return false;
-  ++lost_states_;
+  if (!cluster_.network().is_satellite(node.id())) {
+    if (2 * (lost_states_ + 1) >= cluster_.options().voters()) return false;
+    ++lost_states_;
+  }
   node.power_off();
   power_back_later(prng, node.id());
   return true;

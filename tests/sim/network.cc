@@ -19,6 +19,12 @@ void SimNetwork::add(SimHost& host) {
   endpoints_[host.id].host = &host;
 }
 
+void SimNetwork::add_satellite(SimHost& host) {
+  add(host);
+  endpoints_.at(host.id).is_satellite = true;
+  unlisted_.insert(host.id);
+}
+
 // ---- topology ----------------------------------------------------------------------------------
 
 void SimNetwork::start(NodeId node) {
@@ -115,6 +121,7 @@ void SimNetwork::report_links() {
     if (!reachable(endpoint) || endpoint.process == 0) continue;
     FlatSet<NodeId> silent;
     for (const auto& [other, there] : endpoints_) {
+      if (there.is_satellite) continue;
       if (!reachable(there) || there.side != endpoint.side) silent.insert(other);
     }
     if (silent == endpoint.silent) continue;
@@ -126,6 +133,7 @@ void SimNetwork::report_links() {
 
 // A ring loses its token as soon as it loses a member, and orders no further messages.
 void SimNetwork::topology_changed() {
+  on_topology_changed();
   const auto parts = components();
   bool any_broken = false;
   for (auto& [id, endpoint] : endpoints_) {

@@ -38,6 +38,11 @@ class SimNetwork {
   SimNetwork(SimEnv& env, SimNetworkOptions options) : env_(env), options_(options) {}
 
   void add(SimHost& host);
+  // Adds a host without Corosync. start() and stop() then refer to its network and its beacon.
+  void add_satellite(SimHost& host);
+  [[nodiscard]] bool is_satellite(NodeId node) const { return endpoints_.at(node).is_satellite; }
+  // Called after a change of the hosts that can communicate.
+  std::function<void()> on_topology_changed = [] {};
 
   // ---- hosts ----
   void start(NodeId node);  // starts Corosync
@@ -62,7 +67,9 @@ class SimNetwork {
   void set_listed(NodeId node, bool named);
   // Changes this option in corosync.conf on all hosts.
   void set_wait_for_all(bool enabled);
-  [[nodiscard]] bool is_listed(NodeId node) const { return !unlisted_.contains(node); }
+  [[nodiscard]] bool is_listed(NodeId node) const {
+    return !unlisted_.contains(node) || is_satellite(node);
+  }
 
   // ---- daemons ----
   // `wake` is called after each call of the listener.
@@ -136,10 +143,11 @@ class SimNetwork {
     ReportedQuorum reported;
     FlatSet<NodeId> silent;  // the unreachable peers last reported to the daemon
     bool reaches_qdevice = true;
+    bool is_satellite = false;
   };
 
   [[nodiscard]] bool reachable(const Endpoint& endpoint) const {
-    return endpoint.up && !endpoint.host->frozen;
+    return endpoint.up && !endpoint.host->frozen && !endpoint.is_satellite;
   }
   [[nodiscard]] std::vector<FlatSet<NodeId>> components() const;
   [[nodiscard]] bool is_stalled(const FlatSet<NodeId>& hosts) const;

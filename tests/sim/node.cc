@@ -25,11 +25,13 @@ std::string code_first(const std::string& line) {
 
 }  // namespace
 
-SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& devices,
-                 DispatchObserver& observer, SimNodeOptions options, Hooks hooks)
+SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimLinks& links,
+                 SimDevices& devices, DispatchObserver& observer, SimNodeOptions options,
+                 Hooks hooks)
     : env_(env),
       host_(host),
       network_(network),
+      links_(links),
       options_(options),
       hooks_(std::move(hooks)),
       store_(env, host, [this] { hooks_.syncs(*this); }),
@@ -71,7 +73,7 @@ void SimNode::power_on() {
 void SimNode::power_off() {
   if (!host_.powered) return;
   env_.trace.log([&] { return name_of(id()) + "      power is cut"; });
-  end_daemon();
+  end_daemon(/*has_power=*/false);
   network_.stop(id());
   store_.power_cut();
   watchdog_.power_cut();
@@ -110,6 +112,9 @@ DriverCallbacks SimNode::callbacks() {
   };
   calls.sending = [this](const ClusterState& state, const Message& message) {
     hooks_.sending(*this, state, message.body);
+    if (is_satellite() && properties_of(message.body).authors != Authors::all_nodes) {
+      hooks_.sent_invalid(*this);
+    }
   };
   calls.renew_boot = [this] {
     host_.boot = BootId{env_.uuid()};
@@ -162,8 +167,9 @@ void SimNode::start_daemon() {
     restart_later();
     return;
   }
-  const NodeIdentity identity{id(), host_.machine, host_.boot, Incarnation(env_.prng.next() | 1U),
-                              installed_};
+  const NodeIdentity identity{id(),       host_.machine,
+                              host_.boot, Incarnation(env_.prng.next() | 1U),
+                              installed_, is_satellite() ? NodeKind::satellite : NodeKind::voter};
   env_.trace.log([&] {
     static constexpr const char* kNames[] = {"blank", "intact", "lost", "unwritable"};
     const auto& start = loaded.value().start;
@@ -192,6 +198,7 @@ void SimNode::start_daemon() {
   process_.mirrors = make_mirror_port(env_, host_, sink);
   ports.mirrors = process_.mirrors.get();
   ports.volumes = volumes_.connect(sink);
+  ports.links = &links_.port(id());
   if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
@@ -199,7 +206,8 @@ void SimNode::start_daemon() {
   if (options_.startup > SimTime(0)) {
     process_.ready = env_.queue.now() + env_.between(SimTime(0), options_.startup);
   }
-  network_.attach(id(), process_.id, *driver_, [this] { wake(); });
+  links_.attach(id(), *driver_, sink, [this] { wake(); });
+  if (!is_satellite()) network_.attach(id(), process_.id, *driver_, [this] { wake(); });
   // The real sources need some time for their first reading.
   if (!faults_.empty()) {
     env_.on_host(host_, std::chrono::seconds(3), [this, sink] {
@@ -217,7 +225,7 @@ void SimNode::set_fault(const ConditionKey& key, bool present) {
   post(process_.id, event);
 }
 
-void SimNode::end_daemon() {
+void SimNode::end_daemon(bool has_power) {
   if (!driver_) return;
   driver_.reset();
   process_.id = 0;
@@ -238,6 +246,7 @@ void SimNode::end_daemon() {
   if (env_.site != nullptr) env_.site->disconnect(id());
   store_.connect([](const Event&) {});
   network_.detach(id());
+  links_.detach(id(), has_power);
   timer_.cancel();
 }
 

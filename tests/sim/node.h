@@ -14,6 +14,7 @@
 #include "tests/sim/fencer.h"
 #include "tests/sim/heartbeat.h"
 #include "tests/sim/hypervisor.h"
+#include "tests/sim/links.h"
 #include "tests/sim/load.h"
 #include "tests/sim/mirror_port.h"
 #include "tests/sim/network.h"
@@ -61,7 +62,7 @@ class SimNode {
     std::function<void(SimNode&, const ClusterState&, const Body&)> sending;
   };
 
-  SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& devices,
+  SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimLinks& links, SimDevices& devices,
           DispatchObserver& observer, SimNodeOptions options, Hooks hooks);
   SimNode(const SimNode&) = delete;
   SimNode& operator=(const SimNode&) = delete;
@@ -112,6 +113,7 @@ class SimNode {
     return responsive() ? env_.queue.now() - thawed_ : SimTime(0);
   }
   [[nodiscard]] NodeId id() const { return host_.id; }
+  [[nodiscard]] bool is_satellite() const { return network_.is_satellite(id()); }
   [[nodiscard]] const SimHost& host() const { return host_; }
   // The following accessors require running().
   [[nodiscard]] const ClusterState& state() const { return driver_->controller().state(); }
@@ -158,7 +160,7 @@ class SimNode {
  private:
   void wake();
   void run();
-  void end_daemon();
+  void end_daemon(bool has_power = true);
   void restart_later();
   DriverCallbacks callbacks();
   void post(std::uint32_t process, Event event);
@@ -166,6 +168,7 @@ class SimNode {
   SimEnv& env_;
   SimHost& host_;
   SimNetwork& network_;
+  SimLinks& links_;
   SimNodeOptions options_;
   Hooks hooks_;
   SimStore store_;

@@ -62,7 +62,7 @@ std::string manual_repair(const ClusterState& state, VmId id, ClusterTime now) {
     // A VM that breaks no rule is not moved to a node that is a last resort for it.
     if (quarantined_until(state.nodes.at(*to), now) || avoids(vm, *to, now)) continue;
     ClusterState after = state;
-    const NodeBoot host{*to, state.view.members.at(*to).boot};
+    const NodeBoot host{*to, state.view.member(*to).boot};
     after.vms.at(other).holders = {{host, vm.holders.begin()->second}};
     if (manual_target(after, id, now)) return vm.name + " can make room for it";
   }

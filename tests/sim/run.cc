@@ -11,6 +11,7 @@
 #include "clusterd/model/config/merge.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/recovery_bound.h"
+#include "tests/sim/satellite_workload.h"
 #include "tests/sim/workload_table.h"
 
 namespace clusterd::sim {
@@ -98,6 +99,9 @@ class RandomRun {
         auto actor = kind.start != nullptr ? kind.start(site) : nullptr;
         if (actor) actors_.push_back({site, std::move(actor)});
       }
+    }
+    if (options_.satellites) {
+      actors_.push_back({sites_.front(), std::make_unique<SatelliteWorkload>(home_)});
     }
     const bool has_faults = options_.faults != Faults::none;
     if (has_faults) plan_faults();

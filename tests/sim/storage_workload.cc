@@ -25,7 +25,7 @@ bool may_give_up_node(const SimNode& authority, NodeId id) {
   const ClusterState& state = authority.state();
   const NodeState& node = state.nodes.at(id);
   const NodeDeclaration* declared = node_declaration(state, id);
-  if (state.view.members.size() < 3 || !may_start(state) || !state.mirrors.empty()) return false;
+  if (state.view.voters.size() < 3 || !may_start(state) || !state.mirrors.empty()) return false;
   if (state.config.cluster.min_healthy_percent != ClusterSettings().min_healthy_percent)
     return false;
   if (declared == nullptr || !node.facts.undeclared.empty()) return false;

@@ -60,7 +60,7 @@ bool WaitChecker::is_undisturbed(const SimNode& authority) const {
   if (!state.is_armed() || is_cluster_powering_off(state)) return false;
   if (cluster_.env().faults.agent_dies != 0) return false;
   const std::vector<NodeId> active = cluster_.active_nodes();
-  return std::ranges::all_of(state.view.members, [&](const auto& member) {
+  return std::ranges::all_of(state.view.voters, [&](const auto& member) {
     const NodeId id = member.first;
     if (member.second.phase != MemberPhase::synced) return true;
     return std::ranges::count(active, id) != 0 &&

@@ -136,7 +136,7 @@ void draw_watchdogs(SimOptions& sim, Prng& prng) {
     if (before) before(number, facts);
     facts.watchdog = {.has_device = true, .chosen = arms(number)};
   };
-  add_adjustment(sim, [unfenced, arms, nodes = sim.nodes](Declarations& all) {
+  add_adjustment(sim, [unfenced, arms, nodes = sim.voters()](Declarations& all) {
     std::uint64_t left = unfenced;
     for (std::uint32_t number = 1; number <= nodes; ++number) {
       const auto node = all.nodes.find(name_of(NodeId(number)));
@@ -172,9 +172,14 @@ SiteDraft draw_cluster(const RunOptions& run, std::uint64_t seed, bool has_two_s
   const std::int64_t vms = prng.between(1, is_small || has_two_sites ? 5 : 20);
   sim.nodes = run.nodes != 0 ? run.nodes : static_cast<std::uint32_t>(nodes);
   sim.vms = run.vms != 0 ? run.vms : static_cast<std::uint32_t>(vms);
+  if (run.satellites) {
+    sim.satellites = static_cast<std::uint32_t>(prng.between(1, 6));
+    sim.nodes = sim.satellites + (prng.chance(750) ? 3 : 5);
+    sim.commands_via_voters = true;
+  }
   sim.backups = prng.chance(700) ? 1 : 0;
   sim.outlets = prng.chance(400);
-  sim.network.device_votes = sim.nodes % 2 == 0 && prng.chance(300) ? 1 : 0;
+  sim.network.device_votes = sim.voters() % 2 == 0 && prng.chance(300) ? 1 : 0;
   sim.network.two_node = sim.nodes == 2 && sim.network.device_votes == 0;
   sim.network.wait_for_all = prng.chance(300) || sim.network.two_node;
   sim.network.token = SimTime(prng.between(300000, 3000000));
@@ -229,8 +234,9 @@ void draw_fencing(SiteDraft& site) {
                  [percent](Declarations& all) { all.cluster->min_healthy_percent = percent; });
 }
 
+// Satellites can be added only after all voters were upgraded.
 void draw_versions(SiteDraft& site) {
-  if (!site.prng.chance(300)) return;
+  if (!site.prng.chance(300) || site.sim.satellites != 0) return;
   for (std::uint32_t number = 1; number <= site.sim.nodes; ++number) {
     if (site.prng.chance(500)) site.sim.old.insert(number);
   }
@@ -259,7 +265,8 @@ void draw_failback(SiteDraft& site) {
 // A quorum device with the lms algorithm, which lets the last node continue alone.
 void draw_quorum_device(SiteDraft& site) {
   SimOptions& sim = site.sim;
-  if (sim.nodes <= 2 || !Prng(sim.seed ^ 0x61726269746572).chance(200)) return;
+  if (sim.nodes <= 2 || sim.satellites != 0 || !Prng(sim.seed ^ 0x61726269746572).chance(200))
+    return;
   sim.network.device_votes = sim.nodes - 1;
   sim.network.wait_for_all = true;
 }
@@ -501,7 +508,7 @@ std::span<const WorkloadKind> workload_kinds() {
 }
 
 std::vector<SimOptions> draw_sites(const RunOptions& run) {
-  const bool is_sized = run.nodes != 0 || run.vms != 0;
+  const bool is_sized = run.nodes != 0 || run.vms != 0 || run.satellites;
   const bool has_two_sites = run.sites == 2 || (run.sites == 0 && !is_sized && run.seed % 7 == 6);
   std::vector<SiteDraft> drafts{draw_cluster(run, run.seed, has_two_sites)};
   if (has_two_sites) {

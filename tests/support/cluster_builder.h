@@ -77,7 +77,7 @@ class ClusterBuilder {
     declaration.role = options.role;
     declaration.provides = options.provides;
     state_.view.votes[id] = 1;
-    Member& member = state_.view.members[id];
+    Member& member = state_.view.voters[id];
     member = {node.boot, Incarnation(id.value), node.machine, MemberPhase::synced, true};
     return *this;
   }
@@ -118,7 +118,7 @@ class ClusterBuilder {
   // Removes the node from the ring without confirming that it is dead.
   ClusterBuilder& lose(const std::string& name) {
     const NodeId id = node_id(name);
-    state_.view.members.erase(id);
+    state_.view.voters.erase(id);
     NodeState& node = state_.nodes.at(id);
     node.loss.emplace();
     node.loss->boot = node.boot;
@@ -129,7 +129,7 @@ class ClusterBuilder {
   ClusterBuilder& record_death(const std::string& name) {
     const NodeId id = node_id(name);
     NodeState& node = state_.nodes.at(id);
-    state_.view.members.erase(id);
+    state_.view.voters.erase(id);
     node.loss.reset();
     node.dead[node.boot] = {DeathCause::fenced, state_.time, notice::external_message("test")};
     for (auto& entry : state_.vms.edit_all()) {
@@ -144,8 +144,8 @@ class ClusterBuilder {
     const NodeId id = node_id(name);
     NodeState& node = state_.nodes.at(id);
     node.boot = boot_id(id, node.dead.size() + 1);
-    state_.view.members[id] = {node.boot, Incarnation(id.value), node.machine, MemberPhase::synced,
-                               true};
+    state_.view.voters[id] = {node.boot, Incarnation(id.value), node.machine, MemberPhase::synced,
+                              true};
     return *this;
   }
 

@@ -40,7 +40,7 @@ struct LoggedCluster : ClusterBuilder {
 
   // Prepares and applies an entry from the current daemon of a member.
   Applied deliver(Body body, NodeId from = n2) {
-    const Message message{state().position.epoch, state().view.members.at(from).incarnation, now(),
+    const Message message{state().position.epoch, state().view.voters.at(from).incarnation, now(),
                           prepare_proposal(state(), std::move(body), now())};
     return apply(state(), {from, message, Digest(1)});
   }
@@ -53,7 +53,7 @@ struct LoggedCluster : ClusterBuilder {
   void install_view(const std::function<void(InstallView&)>& change) {
     InstallView next;
     next.epoch = state().position.epoch.next();
-    next.members = state().view.members;
+    next.members = state().view.voters;
     next.votes = state().view.votes;
     next.trusted = true;
     next.ring = now();
@@ -80,7 +80,7 @@ struct LoggedCluster : ClusterBuilder {
   }
   // Adds a node that is declared and in corosync.conf, but whose daemon has never joined.
   void never_joined(const std::string& name) {
-    state().view.members.erase(node(name).node_id(name));
+    state().view.voters.erase(node(name).node_id(name));
     NodeState& record = node_state(name);
     record = NodeState();
     record.name = name;

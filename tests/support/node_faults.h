@@ -20,7 +20,7 @@ inline void inject_node_fault(Prng& prng, ClusterBuilder& cluster, const std::st
       node.settle_until = cluster.state().time + Duration(prng.between(0, 2));
       break;
     case 2:
-      cluster.state().view.members.at(cluster.node_id(name)).inventory_done = false;
+      cluster.state().view.voters.at(cluster.node_id(name)).inventory_done = false;
       break;
     case 3:
       node.facts.problem = "down";

@@ -111,6 +111,7 @@ void RandomCluster::build() {
     Machine& machine = machines_[NodeId(static_cast<std::uint32_t>(n))];
     machine.miswired = prng_.chance(80);
     cluster.node_state(node_of(n)).facts.may_sleep = prng_.chance(200);
+    cluster.node_state(node_of(n)).checks.boot = cluster.host(node_of(n)).boot;
   }
   cluster.state().config.resources["lun"] = {.agent = "ocf:test:lun", .exclusive = false};
   cluster.state().config.repositories["vault"] = {"/vault", {{kPasswordSecret, "/password"}}};
@@ -238,7 +239,7 @@ RandomCluster::Submission RandomCluster::submit(NodeId sender, Body body) {
 std::optional<RandomCluster::Submission> RandomCluster::take_from_an_outbox() {
   const NodeId id = any_node();
   Machine& machine = machines_.at(id);
-  const bool deliverable = machine.powered && machine.reachable && state_.view.members.contains(id);
+  const bool deliverable = machine.powered && machine.reachable && state_.view.voters.contains(id);
   if (!deliverable || machine.outbox.empty()) return std::nullopt;
   Submission submission{id, machine.outbox.front()};
   machine.outbox.pop_front();
@@ -253,9 +254,8 @@ Body RandomCluster::death_entry() {
     if (node.loss && has_ended({id, node.loss->boot}) && prng_.chance(500)) {
       return FoundOff{{id, node.loss->boot}, level};
     }
-    if (state_.view.members.contains(id) && prng_.chance(150)) return FoundOff{host(id), level};
-    if (state_.view.members.contains(id) && prng_.chance(50))
-      return WatchdogExpired{host(id), true};
+    if (state_.view.voters.contains(id) && prng_.chance(150)) return FoundOff{host(id), level};
+    if (state_.view.voters.contains(id) && prng_.chance(50)) return WatchdogExpired{host(id), true};
     if (!node.dead.empty() && prng_.chance(100))
       return NotifyFenced{{id, node.dead.begin()->first}};
   }
@@ -291,7 +291,7 @@ RandomCluster::Submission RandomCluster::plan_entry() {
   OperatePower power{RandomValue(prng_, 0).make<PowerOpKind>(), any_host(), any_synced()};
   if (prng_.chance(300)) power.kind = PowerOpKind::power_status;
   for (const auto& [id, node] : state_.nodes) {
-    if (state_.view.members.contains(id) && !node.power && prng_.chance(300)) {
+    if (state_.view.voters.contains(id) && !node.power && prng_.chance(300)) {
       power = {PowerOpKind::power_status, host(id), any_synced()};
     }
     if (node.loss && !node.power && prng_.chance(500)) {
@@ -347,7 +347,7 @@ RandomCluster::Submission RandomCluster::command_entry() {
   if (prng_.chance(state_.is_accepted() ? 200 : 800))
     return submit(sender, AcceptState{any_synced(), 1});
   NodeCommandEntry command{any_host(), NodeCommandKind::fence, prng_.chance(300), 1};
-  const bool seen = state_.view.members.contains(command.host.node) ||
+  const bool seen = state_.view.voters.contains(command.host.node) ||
                     state_.view.daemon_down.contains(command.host.node);
   if ((has_ended(command.host) || seen) && prng_.chance(700)) {
     command.kind = NodeCommandKind::confirm_dead;
@@ -414,8 +414,8 @@ std::optional<RandomCluster::Submission> RandomCluster::new_view() {
       install.daemon_down.insert(id);
       continue;
     }
-    const auto before = state_.view.members.find(id);
-    const bool is_synced = before != state_.view.members.end() &&
+    const auto before = state_.view.voters.find(id);
+    const bool is_synced = before != state_.view.voters.end() &&
                            before->second.incarnation == incarnation(id) &&
                            before->second.phase == MemberPhase::synced;
     install.members[id] =
@@ -449,8 +449,8 @@ RandomCluster::Submission RandomCluster::membership() {
     return submit(any_synced(), CommitView{});
   }
   const NodeId id = any_node();
-  const auto member = state_.view.members.find(id);
-  const bool known = member != state_.view.members.end();
+  const auto member = state_.view.voters.find(id);
+  const bool known = member != state_.view.voters.end();
   switch (prng_.below(8)) {
     case 0:
       return submit(any_synced(), Demote{id, known ? member->second.incarnation : Incarnation(1),
@@ -464,7 +464,7 @@ RandomCluster::Submission RandomCluster::membership() {
     default:
       break;
   }
-  for (const auto& [joiner, joins] : state_.view.members) {
+  for (const auto& [joiner, joins] : state_.view.voters) {
     const bool is_due = joins.phase == MemberPhase::joining && joins.boot == host(joiner).boot &&
                         joins.incarnation == incarnation(joiner) && machines_.at(joiner).powered;
     if (is_due && machines_.at(joiner).daemon) return submit(joiner, Synced{});
@@ -513,7 +513,7 @@ NodeId RandomCluster::any_node() {
 
 NodeId RandomCluster::any_synced() {
   std::vector<NodeId> synced;
-  for (const auto& [id, member] : state_.view.members) {
+  for (const auto& [id, member] : state_.view.voters) {
     if (member.phase == MemberPhase::synced) synced.push_back(id);
   }
   return synced.empty() ? any_node() : synced[prng_.below(synced.size())];

@@ -10,7 +10,7 @@ RandomCluster::Submission RandomCluster::watchdog_entry(NodeId sender) {
     const bool armed = node.loss && node.watchdog && node.watchdog->armed &&
                        node.watchdog->boot == node.loss->boot;
     if (!armed || !has_ended({id, node.loss->boot})) continue;
-    for (const auto& [other, member] : state_.view.members) {
+    for (const auto& [other, member] : state_.view.voters) {
       const bool reported = node.loss->watchdog_expired_on.contains(other);
       if (member.phase == MemberPhase::synced && !reported && prng_.chance(900)) {
         return submit(other, WatchdogExpired{{id, node.loss->boot}, false});
@@ -33,7 +33,7 @@ ReportStorage RandomCluster::storage_report() {
     const NodeBoot host{id, node.boot};
     if (status.lost || node.boot == BootId{} || has_ended(host) || prng_.chance(500)) continue;
     const bool dead = node.dead.contains(node.boot);
-    if (state_.view.members.contains(id)) {
+    if (state_.view.voters.contains(id)) {
       status.unseen.insert(id);
     } else {
       status.alive[id] = {node.boot, dead ? Presence::dead : Presence::absent};

@@ -124,9 +124,9 @@ std::optional<Power> RandomCluster::use_device(const PowerTask& task) {
 
 void RandomCluster::queue_report(NodeId id) {
   Machine& machine = machines_.at(id);
-  const auto member = state_.view.members.find(id);
+  const auto member = state_.view.voters.find(id);
   const bool is_synced = machine.powered && machine.reachable && machine.daemon &&
-                         member != state_.view.members.end() &&
+                         member != state_.view.voters.end() &&
                          member->second.phase == MemberPhase::synced &&
                          member->second.incarnation == incarnation(id);
   constexpr std::size_t kMaxQueued = 2;  // a longer queue would rarely be delivered

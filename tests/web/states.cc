@@ -125,7 +125,7 @@ ClusterState healthy() {
 ClusterState with_guest(ClusterState state, LocalView& local) {
   const VmId id = state.config.vms.at("db2").domain.uuid;
   const NodeId node = state.vms.at(id).holders.begin()->first.node;
-  NodeGuests shared{state.view.members.at(node).incarnation, {}};
+  NodeGuests shared{state.view.voters.at(node).incarnation, {}};
   GuestDetails& guest = shared.guests[id];
   guest.generation = state.vms.at(id).generation;
   guest.addresses = {"192.0.2.17", "2001:db8::17"};

@@ -30,7 +30,7 @@ struct NodeObserver {
 struct ApplyContext {
   ClusterState& state;
   const NodeObserver& observer;
-  NodeId sender;
+  NodeId sender;  // for a relayed entry, the satellite
   const Message& message;
   OpId id;                          // names the operation that the entry opens, if it is an intent
   std::optional<Notice> note = {};  // becomes Applied::note

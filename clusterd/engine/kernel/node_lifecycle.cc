@@ -23,6 +23,21 @@ bool is_absent_and_unconfirmed(const ClusterState& state, NodeId id) {
          node.boot != BootId{} && !node.dead.contains(node.boot);
 }
 
+bool is_undecided(const ClusterState& state, NodeId id) {
+  if (!is_suspect(state, id)) return false;
+  const NodeState& node = state.nodes.at(id);
+  const bool is_present = member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
+  return is_present && node.boot != BootId{} && !node.dead.contains(node.boot);
+}
+
+FlatSet<NodeId> undecided_satellites(const ClusterState& state) {
+  FlatSet<NodeId> undecided;
+  for (const auto& [id, satellite] : state.satellites.nodes) {
+    if (satellite.suspect && is_undecided(state, id)) undecided.insert(id);
+  }
+  return undecided;
+}
+
 void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
   NodeState& node = state.nodes.at(id);
   Loss loss;
@@ -136,7 +151,7 @@ void update_authority(ClusterState& state) {
   bool others_inactive = true;
   bool corosync_may_run = false;  // on a node that is not a synced member
   for (const auto& [id, votes] : state.view.votes) {
-    if (synced_member(state, id) != nullptr) continue;
+    if (synced_voter(state, id) != nullptr) continue;
     const NodeState& node = state.nodes[id];
     // Only `confirm-dead` can mark a node as dead that has never joined.
     const bool dead = node.dead.contains(node.boot);

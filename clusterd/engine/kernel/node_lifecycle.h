@@ -13,6 +13,17 @@ namespace clusterd {
 // Returns whether the node is outside the ring and its last known boot is not confirmed dead.
 [[nodiscard]] bool is_absent_and_unconfirmed(const ClusterState& state, NodeId id);
 
+// Returns whether the node is a suspect satellite whose boot is neither absent nor confirmed dead.
+// Within kSatelliteTimeout, it responds again or becomes absent (R41).
+[[nodiscard]] bool is_undecided(const ClusterState& state, NodeId id);
+// Returns whether two "off" results would end that wait. A clean shutdown may be a reboot, and the
+// fence for an earlier loss may have shown that the devices control another host (R17).
+[[nodiscard]] inline bool may_fail_over_early(const ClusterState& state, NodeId id) {
+  return is_undecided(state, id) && !state.nodes.at(id).clean_shutdown && !state.nodes.at(id).loss;
+}
+// Returns the satellites for which is_undecided() holds.
+[[nodiscard]] FlatSet<NodeId> undecided_satellites(const ClusterState& state);
+
 // Declares the node's current boot lost. `cold_start` means that it was absent at a cold start.
 void mark_lost(ClusterState& state, NodeId id, bool cold_start);
 

@@ -3,14 +3,40 @@
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/satellites.h"
 
 #include <algorithm>
 
 namespace clusterd {
 
+bool is_suspect(const ClusterState& state, NodeId node) {
+  const auto found = state.satellites.nodes.find(node);
+  return found != state.satellites.nodes.end() && found->second.suspect;
+}
+
+std::size_t declared_voters(const ClusterState& state) {
+  std::size_t voters = state.config.nodes.size();
+  for (const auto& [id, satellite] : state.satellites.nodes) {
+    if (node_declaration(state, id) != nullptr) --voters;
+  }
+  return voters;
+}
+
+std::size_t voter_count(const ClusterState& state) {
+  return std::max(state.view.votes.size(), declared_voters(state));
+}
+
+bool has_voter_without_daemon(const ClusterState& state) {
+  return std::ranges::any_of(state.view.daemon_down,
+                             [&](NodeId id) { return !is_satellite(state, id); });
+}
+
 const Member* member_of(const ClusterState& state, NodeId node) {
-  const auto found = state.view.members.find(node);
-  return found == state.view.members.end() ? nullptr : &found->second;
+  return state.view.find(node);
+}
+
+const Member* synced_voter(const ClusterState& state, NodeId node) {
+  return state.view.voters.contains(node) ? synced_member(state, node) : nullptr;
 }
 
 const Member* synced_member(const ClusterState& state, NodeId node) {
@@ -219,7 +245,7 @@ bool is_reporting(const ClusterState& state, const NodeBoot& host) {
 
 std::optional<NodeId> coordinator(const ClusterState& state) {
   std::optional<NodeId> first;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (member.phase != MemberPhase::synced) continue;
     if (!state.nodes.at(id).facts.no_quorum) return id;
     if (!first) first = id;
@@ -310,12 +336,13 @@ std::optional<Notice> start_blocker(const ClusterState& state) {
 
 namespace {
 
-// Returns the names of the nodes that have no synced daemon.
+// Returns the names of the voters that have no synced daemon.
 std::set<std::string> missing_daemons(const ClusterState& state) {
   std::set<std::string> names;
   for (const auto& [name, node] : state.config.nodes) names.insert(name);
+  for (const auto& [id, satellite] : state.satellites.nodes) names.erase(node_name(state, id));
   for (const auto& [id, votes] : state.view.votes) names.insert(node_name(state, id));
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (member.phase == MemberPhase::synced) names.erase(node_name(state, id));
   }
   return names;
@@ -338,14 +365,14 @@ std::optional<Notice> view_blocker(const ClusterState& state) {
 
 namespace {
 
-// Returns the number of synced nodes other than `without`, and the number of all nodes.
+// Returns the number of synced voters other than `without`, and the number of all voters.
 std::pair<std::size_t, std::size_t> count_synced(const ClusterState& state,
                                                  std::optional<NodeId> without) {
   std::size_t synced = 0;
   for (const auto& [id, votes] : state.view.votes) {
-    if (id != without && synced_member(state, id) != nullptr) ++synced;
+    if (id != without && synced_voter(state, id) != nullptr) ++synced;
   }
-  return {synced, std::max(state.view.votes.size(), state.config.nodes.size())};
+  return {synced, voter_count(state)};
 }
 
 }  // namespace
@@ -365,7 +392,7 @@ bool synced_vote_majority(const ClusterState& state, std::optional<NodeId> witho
   std::uint64_t ours = state.view.device_votes;
   for (const auto& [id, votes] : state.view.votes) {
     all += votes;
-    if (id != without && synced_member(state, id) != nullptr) ours += votes;
+    if (id != without && synced_voter(state, id) != nullptr) ours += votes;
   }
   return ours * 2 > all && synced_half(state, without);
 }
@@ -413,10 +440,10 @@ bool yields_split(const ClusterState& state, NodeId node) {
 
 Duration fence_delay(const ClusterState& state, NodeId target) {
   const bool has_quorum_device = state.view.device_votes > 0;
-  if (state.view.votes.size() != 2 || state.view.members.size() != 1 || has_quorum_device) {
+  if (state.view.votes.size() != 2 || state.view.voters.size() != 1 || has_quorum_device) {
     return Duration(0);
   }
-  const NodeId self = state.view.members.begin()->first;
+  const NodeId self = state.view.voters.begin()->first;
   const std::uint64_t ours = weight_of(state, self);
   const std::uint64_t theirs = weight_of(state, target);
   const bool better = ours != theirs ? ours > theirs : self < target;
@@ -424,6 +451,21 @@ Duration fence_delay(const ClusterState& state, NodeId target) {
   // With outdated knowledge of each other's VMs, both nodes may wait. The lower id fences first.
   const Duration delay = state.config.cluster.priority_delay;
   return self < target ? delay : delay + delay / 2;
+}
+
+std::optional<Notice> satellite_loss_blocker(const ClusterState& state) {
+  const auto& satellites = state.satellites.nodes;
+  const std::size_t limit = std::max<std::size_t>(3, satellites.size() / 10);
+  std::size_t lost = 0;
+  for (const auto& [id, satellite] : satellites) {
+    if (!satellite.suspect) continue;
+    // The silence of the others has an explanation.
+    const NodeState& node = state.nodes.at(id);
+    const bool stopped = node.clean_shutdown || (node.loss && node.loss->shut_down_cleanly);
+    if (node.boot != BootId{} && !node.dead.contains(node.boot) && !stopped) ++lost;
+  }
+  if (lost <= limit) return std::nullopt;
+  return notice::fence_too_many_satellites_lost(lost, limit);
 }
 
 std::optional<Notice> fence_blocker(const ClusterState& state, ClusterTime now) {
@@ -440,6 +482,7 @@ std::optional<Notice> fence_blocker(const ClusterState& state, ClusterTime now) 
     }
   }
   if (auto blocker = fence_rate_blocker(state, now)) return blocker;
+  if (auto blocker = satellite_loss_blocker(state)) return blocker;
   const std::uint64_t healthy = configured - std::min(lost, configured);
   const auto percent = state.config.cluster.min_healthy_percent;
   if (healthy * 100 >= configured * percent) return std::nullopt;

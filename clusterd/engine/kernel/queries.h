@@ -15,13 +15,28 @@ namespace clusterd {
 
 // ---- Nodes -------------------------------------------------------------------------------------
 
+[[nodiscard]] inline bool is_satellite(const ClusterState& state, NodeId node) {
+  return state.satellites.nodes.contains(node);
+}
+// Returns true for a satellite that responds to no synced voter. It may also be lost (R41).
+[[nodiscard]] bool is_suspect(const ClusterState& state, NodeId node);
+// Returns the number of declared nodes that are not satellites. Majorities and leases must use this
+// instead of the number of all declared nodes.
+[[nodiscard]] std::size_t declared_voters(const ClusterState& state);
+// Returns the number of voters in corosync.conf or in the configuration, whichever is larger.
+[[nodiscard]] std::size_t voter_count(const ClusterState& state);
+// Returns true if a voter is in the ring without its daemon.
+[[nodiscard]] bool has_voter_without_daemon(const ClusterState& state);
+
 // Returns the node's daemon in the active view, or nullptr if it is not a member.
 [[nodiscard]] const Member* member_of(const ClusterState& state, NodeId node);
 // Like member_of, but returns nullptr unless the member is synced.
 [[nodiscard]] const Member* synced_member(const ClusterState& state, NodeId node);
+// Like synced_member, but returns nullptr for a satellite.
+[[nodiscard]] const Member* synced_voter(const ClusterState& state, NodeId node);
 // Returns true if this boot is a member of the active view, whether or not it is synced.
 [[nodiscard]] bool in_view(const ClusterState& state, const NodeBoot& host);
-// Returns the synced member with the lowest node id that reports quorum, or the lowest one if none
+// Returns the synced voter with the lowest node id that reports quorum, or the lowest one if none
 // does. Members can differ in quorum, because a quorum device votes for each one separately.
 // Returns nullopt if no member is synced.
 [[nodiscard]] std::optional<NodeId> coordinator(const ClusterState& state);
@@ -108,7 +123,10 @@ inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
 [[nodiscard]] Duration fence_delay(const ClusterState& state, NodeId target);
 // Checks `fencing.max_per_hour`. Fences in progress count too.
 [[nodiscard]] std::optional<Notice> fence_rate_blocker(const ClusterState& state, ClusterTime now);
-// Checks `fencing.max_per_hour`, and that `fencing.min_healthy` of the nodes were not recently
+// Checks that at most a tenth of the satellites, or three, are suspect or lost. Unlike
+// `fencing.min_healthy`, this limit does not expire, and counts the losses at a cold start (R41).
+[[nodiscard]] std::optional<Notice> satellite_loss_blocker(const ClusterState& state);
+// Checks both of these, and that `fencing.min_healthy` of the voters were not recently
 // lost. Many simultaneous losses suggest a fault that fencing would make worse (R19).
 [[nodiscard]] std::optional<Notice> fence_blocker(const ClusterState& state, ClusterTime now);
 

@@ -35,7 +35,7 @@ void ReplicaIndex::read_nodes(const ClusterState& state, const NodeBoot& self,
                               Incarnation incarnation) {
   position = state.position;
   synced.clear();
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (member.phase == MemberPhase::synced) synced.push_back(id);
   }
   lost.clear();

@@ -31,7 +31,7 @@ struct ReplicaIndex {
   // All lists are sorted by id.
   Position position;           // of the state that was read
   std::vector<Vm> busy;        // VMs with an open operation or a VmState::stale_target
-  std::vector<NodeId> synced;  // the synced members
+  std::vector<NodeId> synced;  // the synced voters
   std::vector<NodeId> lost;    // nodes that are lost and not yet confirmed dead
   std::vector<NodeId> under_power_operation;
   bool is_synced = false;    // this incarnation of the daemon is a synced member

@@ -28,8 +28,9 @@ struct NodeIdentity {
   BootId boot;
   Incarnation incarnation;
   std::uint32_t feature_level = kFeatureLevel;  // the highest level that this daemon supports
+  NodeKind kind = NodeKind::voter;
 
-  CLUSTERD_FIELDS(s.node, s.machine, s.boot, s.incarnation, s.feature_level);
+  CLUSTERD_FIELDS(s.node, s.machine, s.boot, s.incarnation, s.feature_level, s.kind);
 };
 
 // A proposal that has not been delivered after this time may be sent again.
@@ -46,6 +47,7 @@ class StepContext {
 
   [[nodiscard]] const NodeIdentity& self() const { return self_; }
   [[nodiscard]] NodeBoot self_boot() const { return {self_.node, self_.boot}; }
+  [[nodiscard]] bool is_voter() const { return self_.kind == NodeKind::voter; }
   // Returns the monotonic time of the current step.
   [[nodiscard]] Instant now() const { return now_; }
   // Returns this node's estimate of the cluster time at now() (R15).
@@ -57,11 +59,11 @@ class StepContext {
   // The index points into state(), and is valid until the next log entry is applied.
   [[nodiscard]] virtual const ReplicaIndex& index() const = 0;
   [[nodiscard]] const Timers& timers() const { return state().config.cluster.timers; }
-  // Returns whether every synced member has applied the log up to `index` (R1).
+  // Returns whether every synced voter has applied the log up to `index` (R1).
   [[nodiscard]] virtual bool stable(LogIndex index) const = 0;
-  // Returns whether every synced member has written the log up to `index` to disk (R11).
+  // Returns whether every synced voter has written the log up to `index` to disk (R11).
   [[nodiscard]] virtual bool durable_everywhere(LogIndex index) const = 0;
-  // Returns whether the operation may begin: every synced member has applied its intent, and has
+  // Returns whether the operation may begin: every synced voter has applied its intent, and has
   // written the log up to ClusterState::durable_floor to disk (R1, R11).
   [[nodiscard]] bool may_begin(const OpId& op) const;
 

@@ -95,7 +95,7 @@ void AckTracker::demote_laggards(StepContext& context) {
   const bool applied_overdue = is_overdue(pending_applied_);
   const bool durable_overdue = is_overdue(pending_durable_);
   if (!applied_overdue && !durable_overdue) return;
-  for (const auto& [id, member] : context.state().view.members) {
+  for (const auto& [id, member] : context.state().view.voters) {
     if (member.phase != MemberPhase::synced || id == context.self().node) continue;
     const auto found = acks_.find(id);
     const Ack ack = found == acks_.end() ? Ack{} : found->second;
@@ -112,6 +112,18 @@ bool AckTracker::all_applied(const std::vector<NodeId>& members, LogIndex index)
     const auto ack = acks_.find(member);
     return ack != acks_.end() && ack->second.applied >= index;
   });
+}
+
+Ack AckTracker::least(const std::vector<NodeId>& members) const {
+  std::optional<Ack> least;
+  for (const NodeId member : members) {
+    const auto ack = acks_.find(member);
+    if (ack == acks_.end()) return {};
+    if (!least) least = ack->second;
+    least->applied = std::min(least->applied, ack->second.applied);
+    least->durable = std::min(least->durable, ack->second.durable);
+  }
+  return {least->applied, least->durable, {}, {}};
 }
 
 bool AckTracker::all_durable(const std::vector<NodeId>& members, LogIndex index) const {

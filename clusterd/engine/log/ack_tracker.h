@@ -36,6 +36,8 @@ class AckTracker {
   // These return whether each of `members` has applied, or written to disk, the log up to `index`.
   [[nodiscard]] bool all_applied(const std::vector<NodeId>& members, LogIndex index) const;
   [[nodiscard]] bool all_durable(const std::vector<NodeId>& members, LogIndex index) const;
+  // Returns the greatest indexes for which these two hold. Precondition: `members` is not empty.
+  [[nodiscard]] Ack least(const std::vector<NodeId>& members) const;
   // Returns the newest entry for whose acknowledgements an effect or a reply may wait.
   [[nodiscard]] LogIndex last_awaited() const { return last_awaited_; }
 

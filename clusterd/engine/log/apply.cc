@@ -15,6 +15,7 @@
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/apply_storage.h"
+#include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/cluster/membership/apply_view.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/backup/snapshot_jobs.h"
@@ -78,8 +79,12 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
         if constexpr (OneOf<T, Hello, AmendHello, Ack, Snapshot, Ping, CopyProgress,
                             ShareReplication, ShareLoad, ShareGuests>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
-        } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
-          return std::nullopt;  // they only mark a position and advance the time
+        } else if constexpr (std::same_as<T, SnapshotBarrier>) {
+          return std::nullopt;  // it only marks a position
+        } else if constexpr (std::same_as<T, Tick>) {
+          SatelliteTable& satellites = context.state.satellites;
+          if (body.fence != OpId{} && !satellites.nodes.empty()) satellites.barrier = context.id;
+          return std::nullopt;
         } else if constexpr (std::same_as<T, VmOperationResult>) {
           if (is_restore_result(context.state, body)) return on_restore_result(context, body);
           return is_migration_result(context.state, body) ? on_migration_result(context, body)
@@ -137,7 +142,7 @@ void record_author(ClusterState& state, const LogEntry& entry, std::uint64_t fir
            notice::command_rejected(*rejection, reason));
   }
   for (auto event = state.history.lower_bound(first_event); event != state.history.end(); ++event) {
-    state.history[event->first].by = user + " on " + node_name(state, entry.sender);
+    state.history[event->first].by = user + " on " + node_name(state, entry.author());
   }
 }
 
@@ -153,7 +158,10 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
     if (entry.message.epoch != state.position.epoch) return {notice::entry_wrong_epoch()};
     expire_clean_shutdowns(state);
   }
-  ApplyContext context{state, kNodeObserver, entry.sender, entry.message,
+  if (entry.message.relayed) {
+    if (auto rejection = check_relayed(state, entry.sender, entry.message)) return {rejection};
+  }
+  ApplyContext context{state, kNodeObserver, entry.author(), entry.message,
                        OpId{state.position.epoch, state.position.index}};
   const std::uint64_t first_event = state.next_event;
   std::optional<Configuration> config;

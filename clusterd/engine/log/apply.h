@@ -19,6 +19,9 @@ struct LogEntry {
   Message message;
   Digest digest;
 
+  // Returns the node that has written the entry: the sender, or the satellite that it relays for.
+  [[nodiscard]] NodeId author() const { return message.author(sender); }
+
   CLUSTERD_FIELDS(s.sender, s.message, s.digest);
 };
 

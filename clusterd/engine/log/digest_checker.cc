@@ -19,7 +19,7 @@ std::optional<Digest> agreed_digest(const ClusterState& state,
   std::size_t reports = 0;
   std::map<Digest, std::size_t> count;
   std::optional<Digest> best;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (member.phase != MemberPhase::synced) continue;
     ++synced;
     const auto report = reported.find(id);
@@ -74,6 +74,14 @@ void DigestChecker::on(StepContext& context, NodeId sender, const Ack& ack) {
     }
   }
   while (reported_.size() > kPositionsKept) reported_.erase(reported_.begin());
+}
+
+// If the relay is the one that has diverged, the satellite only restarts needlessly.
+void DigestChecker::on_relay_digest(StepContext& context, const Ack& ack) {
+  if (diverged_at_ || !latest_ || latest_->first != ack.digest_at) return;
+  if (latest_->second == ack.digest) return;
+  diverged_at_ = context.now();
+  context.log(notice::replica_diverged(ack.digest_at.value));
 }
 
 void DigestChecker::exit_if_diverged(StepContext& context) const {

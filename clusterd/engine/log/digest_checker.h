@@ -17,6 +17,8 @@ class DigestChecker {
   void on_applied(StepContext& context);
   // Takes an acknowledgement of the current epoch from a current member.
   void on(StepContext& context, NodeId sender, const Ack& ack);
+  // On a satellite: takes the latest digest of its relay.
+  void on_relay_digest(StepContext& context, const Ack& ack);
   void on_view_change() { reported_.clear(); }
   void on_state_replaced() { latest_.reset(); }
   // Ends a diverged daemon. It first waits for a Demote, which records the event in the history.

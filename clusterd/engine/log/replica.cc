@@ -49,7 +49,7 @@ Applied Replica::apply_entry(StepContext& context, const LogEntry& entry, VmScop
 
   if (applied.rejection) {
     context.log(notice::log_entry_rejected(state_.position.index.value,
-                                           node_name(state_, entry.sender), *applied.rejection));
+                                           node_name(state_, entry.author()), *applied.rejection));
   }
   if (entry.message.incarnation == context.self().incarnation) {
     const auto* barrier = std::get_if<SnapshotBarrier>(&body);

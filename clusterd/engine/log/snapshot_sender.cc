@@ -17,7 +17,7 @@ void SnapshotSender::reconcile(StepContext& context) {
   constexpr Duration kTransferTimeout{30000};
   if (!context.is_coordinator()) return;
   Joiners joiners;
-  for (const auto& [id, member] : context.state().view.members) {
+  for (const auto& [id, member] : context.state().view.voters) {
     if (needs_snapshot(context.state(), id, member)) joiners.emplace_back(id, member.incarnation);
   }
   if (joiners.empty()) return;

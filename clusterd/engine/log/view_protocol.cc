@@ -382,8 +382,8 @@ void ViewProtocol::admit_late_members(StepContext& context) const {
     return entry.second.boot == BootId{} && hellos_.contains(entry.first);
   };
   const bool level_rises = state.feature_level < context.self().feature_level &&
-                           common_level(*view_, hellos_, state.feature_level) > state.feature_level;
-  const auto& members = state.view.members;
+                           common_level(*view_, hellos_, state) > state.feature_level;
+  const auto& members = state.view.voters;
   const QuorumFacts& quorum = view_->quorum;
   const bool reloaded =
       quorum.quorate && (quorum.votes != state.view.votes || has_new_names(state, quorum.names) ||

@@ -54,8 +54,7 @@ class Projection {
       // If the machine was replaced, both the old and the new boot fail.
       std::set<BootId> boots{found->second.boot};
       if (const Member* member = member_of(state_, id)) boots.insert(member->boot);
-      state_.view.members.erase(id);
-      state_.view.daemon_down.erase(id);
+      state_.view.remove(id);
       found->second.clean_shutdown.reset();
       for (const BootId& boot : boots) {
         if (boot == BootId{} || is_dead(state_, {id, boot})) continue;
@@ -68,8 +67,7 @@ class Projection {
   void lose_unconfirmed(NodeId id) {
     const NodeState& node = state_.nodes.at(id);
     unconfirmed_.insert(id);
-    state_.view.members.erase(id);
-    state_.view.daemon_down.erase(id);
+    state_.view.remove(id);
     if (!node.loss && !is_dead(state_, {id, node.boot})) mark_lost(state_, id, false);
   }
 
@@ -316,7 +314,7 @@ class Projection {
 
   void arrive(const VmId& id, NodeId node, ActionKind kind) {
     VmState& vm = state_.vms.at(id);
-    const NodeBoot host{node, state_.view.members.at(node).boot};
+    const NodeBoot host{node, state_.view.member(node).boot};
     vm.generation = vm.generation.next();
     vm.holders = {{host, ObservedState{DomainState::running, false, state_.time}}};
     vm.last_host = host;
@@ -331,7 +329,7 @@ class Projection {
     const auto planner = coordinator(state_);
     if (!planner) return false;
     const ActionKind kind = stop.cause == Cause::preempted ? ActionKind::preempt : ActionKind::stop;
-    deliver(*planner, state_.view.members.at(*planner).incarnation, stop);
+    deliver(*planner, state_.view.member(*planner).incarnation, stop);
     const auto& operation = state_.vms.at(stop.vm).operation;
     if (!operation) return false;
     close(stop.vm, VmOperation(*operation));

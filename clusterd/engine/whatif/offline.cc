@@ -172,7 +172,7 @@ class Offline {
     const auto declared = state.config.nodes.find(name);
     if (declared == state.config.nodes.end()) return;
     const bool takes_vms =
-        state.view.members.contains(id) && declared->second.role != NodeRole::quorum;
+        state.view.voters.contains(id) && declared->second.role != NodeRole::quorum;
     if (takes_vms && !declared->second.capacity && node.facts.total.memory == 0) {
       add_finding(Severity::error, "nodes." + name, notice::plan_capacity_unknown());
     }
@@ -207,7 +207,7 @@ class Offline {
       node.dead[node.boot].detail = notice::death_assumed();
     } else {
       const MemberPhase phase = state == joining ? MemberPhase::joining : MemberPhase::synced;
-      view.members[id] = {node.boot, Incarnation(1), node.machine, phase, state != joining};
+      view.voters[id] = {node.boot, Incarnation(1), node.machine, phase, state != joining};
       node.maintenance = state == maintenance;
       if (state == fenced_but_alive || state == replaced) {
         node.dead[node.boot].detail = notice::death_assumed();

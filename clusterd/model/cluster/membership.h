@@ -2,7 +2,9 @@
 #pragma once
 
 #include <cstdint>
+#include <iterator>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -59,16 +61,87 @@ constexpr Authority enum_last(Authority) {
   return Authority::committed;
 }
 
-// The view that the latest InstallView installed.
+// The voters and the satellites of a view, as pairs of a NodeId and a Member in the order of their
+// ids. It has no size(), because no majority, lease or acknowledgement may count a satellite.
+class AllMembers {
+  using Map = FlatMap<NodeId, Member>;
+
+ public:
+  class Iterator {
+   public:
+    using value_type = Map::value_type;
+    using difference_type = std::ptrdiff_t;
+
+    Iterator() = default;
+    Iterator(const Map& voters, const Map& satellites)
+        : voters_(voters.begin(), voters.end()),
+          satellites_(satellites.begin(), satellites.end()) {}
+
+    const value_type& operator*() const { return (is_at_voter() ? voters_ : satellites_).front(); }
+    Iterator& operator++() {
+      auto& rest = is_at_voter() ? voters_ : satellites_;
+      rest = rest.subspan(1);
+      return *this;
+    }
+    void operator++(int) { ++*this; }
+    bool operator==(std::default_sentinel_t) const {
+      return voters_.empty() && satellites_.empty();
+    }
+
+   private:
+    [[nodiscard]] bool is_at_voter() const {
+      return satellites_.empty() || (!voters_.empty() && voters_[0].first < satellites_[0].first);
+    }
+
+    std::span<const value_type> voters_;
+    std::span<const value_type> satellites_;
+  };
+
+  AllMembers(const Map& voters, const Map& satellites) : first_(voters, satellites) {}
+
+  [[nodiscard]] Iterator begin() const { return first_; }
+  [[nodiscard]] std::default_sentinel_t end() const { return {}; }
+
+ private:
+  Iterator first_;
+};
+
+// The voters that the latest InstallView installed, and the satellites that are attached to them.
 struct ActiveView {
-  FlatMap<NodeId, Member> members;
-  FlatSet<NodeId> daemon_down;  // nodes in the ring without a daemon; they are not lost (R22)
+  FlatMap<NodeId, Member> voters;
+  // Nodes in the ring, and satellites that respond, without a daemon; they are not lost (R22).
+  FlatSet<NodeId> daemon_down;
   FlatMap<NodeId, std::uint32_t> votes;  // Corosync's nodelist
   std::uint32_t device_votes = 0;        // the votes that a quorum device currently casts
   bool wait_for_all = false;             // enabled on every member
   Authority authority = Authority::restricted;
+  FlatMap<NodeId, Member> satellites = {};  // no node is in both this and `voters`
 
-  CLUSTERD_FIELDS(s.members, s.daemon_down, s.votes, s.device_votes, s.wait_for_all, s.authority);
+  // Returns the members of both kinds. The result is valid until a member is added or removed.
+  [[nodiscard]] AllMembers members() const { return {voters, satellites}; }
+  // Returns a member of either kind, or nullptr.
+  [[nodiscard]] const Member* find(NodeId id) const {
+    if (const auto voter = voters.find(id); voter != voters.end()) return &voter->second;
+    const auto satellite = satellites.find(id);
+    return satellite == satellites.end() ? nullptr : &satellite->second;
+  }
+  // Both return a member of either kind, and throw std::out_of_range if the node is none.
+  [[nodiscard]] const Member& member(NodeId id) const {
+    return (satellites.contains(id) ? satellites : voters).at(id);
+  }
+  [[nodiscard]] Member& member(NodeId id) {
+    return (satellites.contains(id) ? satellites : voters).at(id);
+  }
+  // Makes a node of either kind absent.
+  void remove(NodeId id) {
+    voters.erase(id);
+    satellites.erase(id);
+    daemon_down.erase(id);
+  }
+
+  CLUSTERD_FIELDS(s.voters, s.daemon_down, s.votes, s.device_votes, s.wait_for_all, s.authority,
+                  s.satellites);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 6 : 7; }
   friend bool operator==(const ActiveView&, const ActiveView&) = default;
 };
 

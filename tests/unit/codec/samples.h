@@ -155,6 +155,17 @@ inline std::vector<Message> sample_volume_messages(const NodeBoot& host, const O
           sample_of(PoolChecked{"nfs", {"read-only file system", 1ULL << 40, 1ULL << 39}})};
 }
 
+inline std::vector<Message> sample_satellite_messages(const NodeBoot& host, const OpId& op) {
+  const MachineId machine{numbered_uuid(1, 4)};
+  Message relayed = sample_of(Leave{host.boot});
+  relayed.relayed = RelayedFrom{host.node, AttachmentId(8)};
+  return {sample_of(AddSatellites{{{host.node, {"s1", {"192.0.2.4"}}}}}),
+          sample_of(AttachSatellite{host.node, machine, host.boot, Incarnation(5), 3, false,
+                                    AttachmentId(7)}),
+          sample_of(DetachSatellite{host.node, AttachmentId(8)}),
+          sample_of(ReportSatellites{{host.node}, {NodeId(9)}, op}), relayed};
+}
+
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
   const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
@@ -234,7 +245,7 @@ inline std::vector<Message> sample_messages() {
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
       sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}})};
   for (const auto& more : {sample_guest_messages(vm, op), sample_site_messages(vm, op),
-                           sample_volume_messages(host, op)}) {
+                           sample_volume_messages(host, op), sample_satellite_messages(host, op)}) {
     messages.insert(messages.end(), more.begin(), more.end());
   }
   return messages;

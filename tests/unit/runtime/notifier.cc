@@ -59,7 +59,7 @@ TEST_CASE("notifier: the next coordinator delivers the loss of the previous one"
   Cluster cluster;
   Notifier second;
   CHECK(second.collect(cluster.state, NodeId(2)).empty());
-  cluster.state.view.members.erase(NodeId(1));
+  cluster.state.view.voters.erase(NodeId(1));
   cluster.entry(EventKind::node_lost, "n1 was lost");
   CHECK(second.collect(cluster.state, NodeId(2)).size() == 1);
 }

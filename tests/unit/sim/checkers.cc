@@ -545,7 +545,7 @@ TEST_CASE("checkers: L1 catches balancing that oscillates") {
     MigrateVm migration;
     migration.vm = vm_id(1);
     const NodeId to(active_on(state.vms.at(vm_id(1)))->node == NodeId(1) ? 2 : 1);
-    migration.to = {to, state.view.members.at(to).boot};
+    migration.to = {to, state.view.voters.at(to).boot};
     return std::optional(migration);
   });
   REQUIRE(cluster.violated());

@@ -33,7 +33,7 @@ TEST_CASE("wait checker: L5 catches a back-off that outlives its cause") {
   vm.holders.clear();
   vm.failures.starts.since = state.time;
   vm.failures.starts.nodes[node] = {.error = StartError::storage_unavailable,
-                                    .incarnation = state.view.members.at(node).incarnation,
+                                    .incarnation = state.view.voters.at(node).incarnation,
                                     .at = state.time,
                                     .retry_at = state.time + seconds(60)};
   vm.readiness.needs = Digest(1);

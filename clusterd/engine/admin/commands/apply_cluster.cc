@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/satellites.h"
 
 namespace clusterd {
 namespace {
@@ -102,15 +103,17 @@ std::optional<Notice> on(ApplyContext& entry, const AcceptState& body) {
   if (synced_member(state, body.node) == nullptr) {
     return notice::recover_node_not_synced(node_name(state, body.node));
   }
+  if (is_satellite(state, body.node)) return notice::node_not_voter(node_name(state, body.node));
   for (const auto& [id, node] : state.nodes) {
     // A node that was removed from corosync.conf but is still declared may be running VMs.
-    if (!state.view.votes.contains(id) && !state.config.nodes.contains(node.name)) continue;
+    const bool is_listed = state.view.votes.contains(id) || is_satellite(state, id);
+    if (!is_listed && !state.config.nodes.contains(node.name)) continue;
     if (synced_member(state, id) == nullptr && !counts_as_dead(state, node)) {
       return notice::recover_node_missing(node_name(state, id));
     }
   }
   // An outdated state may place a VM on the wrong node, so every member must report first (R10).
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     if (member.phase != MemberPhase::synced || member.inventory_done) continue;
     return notice::recover_inventory_pending(node_name(state, id),
                                              state.nodes.at(id).facts.problem);

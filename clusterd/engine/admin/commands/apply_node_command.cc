@@ -44,7 +44,7 @@ std::optional<Notice> check_forced_fence(const ClusterState& state, const NodeCo
   }
   if (state.nodes.at(id).boot != body.host.boot) return notice::command_node_rebooted(name);
   if (!declares_fencing(state, id)) return notice::manual_fence_no_device(name);
-  const bool has_executor = std::ranges::any_of(state.view.members, [&](const auto& member) {
+  const bool has_executor = std::ranges::any_of(state.view.voters, [&](const auto& member) {
     return member.first != id && member.second.phase == MemberPhase::synced;
   });
   if (!has_executor) return notice::manual_fence_no_executor(name);

@@ -123,7 +123,7 @@ std::optional<Decision> decide_migration(const ClusterState& state, const VmComm
   decision.target = target;
   admit_vm_change(decision, state, body.vm, now, scratch, [&](ClusterState& after) {
     after.vms.at(body.vm).holders = {
-        {NodeBoot{target, state.view.members.at(target).boot}, vm.holders.begin()->second}};
+        {NodeBoot{target, state.view.member(target).boot}, vm.holders.begin()->second}};
   });
   return decision;
 }

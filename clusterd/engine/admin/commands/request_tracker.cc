@@ -25,6 +25,7 @@
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
@@ -46,6 +47,12 @@ void send_progress(StepContext& context, ClientId client, Notice what) {
 
 void reject_request(StepContext& context, ClientId client, Notice reason) {
   send_reply(context, client, ReplyCode::rejected, std::move(reason));
+}
+
+bool announces_own_shutdown(const ControlRequest& request) {
+  const auto* command = std::get_if<NodeCommand>(&request);
+  return command != nullptr && command->kind == NodeCommandKind::drain && command->for_shutdown &&
+         command->this_node;
 }
 
 WaitForTask follow_task(bool wait) {
@@ -158,6 +165,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
                         const std::map<VmId, VmReplication>& replication) {
   const ClientId client = event.client;
   const ClusterState& state = context.state();
+  if (!context.is_voter() && !announces_own_shutdown(event.request)) {
+    return reject_request(context, client, notice::satellite_takes_no_commands());
+  }
   std::visit(
       overloaded{
           [&](const InitCluster& request) { request_bootstrap(context, client, request, hellos); },

@@ -27,6 +27,7 @@
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/satellites.h"
 
 namespace clusterd {
 namespace {
@@ -118,6 +119,14 @@ std::vector<Finding> check_against_state(const ClusterState& state,
   for (const auto& [name, node] : upsert.nodes) {
     if (std::ranges::find(known_nodes, name) != known_nodes.end()) continue;
     add("nodes." + name, notice::config_node_not_in_corosync(known_nodes));
+  }
+  for (const auto& [id, satellite] : state.satellites.nodes) {
+    const auto node = upsert.nodes.find(state.nodes.at(id).name);
+    if (node == upsert.nodes.end() || !node->second.mirroring) continue;
+    add("nodes." + node->first + ".mirroring", notice::satellite_cannot_mirror(node->first));
+  }
+  if (!state.satellites.nodes.empty() && !upsert.recovery_plans.empty()) {
+    add("recovery_plans", notice::satellite_with_recovery_plans());
   }
   return findings;
 }

@@ -165,7 +165,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   if (const auto id = coordinator(state); id && local.active) {
     report.coordinator = node_name(state, *id);
   }
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     report.members.push_back(node_name(state, id));
   }
   report_nodes(state, now, report);

@@ -20,7 +20,7 @@ FirmwareReport firmware_report(const ClusterState& state, const VmState& vm, Fil
   const std::uint64_t size = content_size(firmware.files);
   if (auto problem = firmware_problem(state, vm, set)) return {failed, size, std::move(problem)};
   std::vector<std::string> without_key;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     if (has_current_facts(member) && lacks_firmware_key(vm, id, state.nodes.at(id).facts, set)) {
       without_key.push_back(node_name(state, id));
     }
@@ -50,7 +50,7 @@ void report_firmware(const ClusterState& state, const VmId& id, VmReport& report
   const VmState& vm = state.vms.at(id);
   if (has_firmware(state, vm)) report.firmware = dated_report(state, vm, FileSet::firmware);
   if (has_snapshots(vm)) report.snapshots = dated_report(state, vm, FileSet::snapshots);
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.members()) {
     if (has_current_facts(member) && state.nodes.at(node).facts.stray_definitions.contains(id)) {
       report.defined_on.push_back(node_name(state, node));
     }
@@ -66,7 +66,7 @@ void report_firmware_alarms(const ClusterState& state, StatusReport& report) {
       report.alarms.push_back(notice::snapshots_not_replicated(vm.name, vm.snapshots->reason));
     }
   }
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.members()) {
     if (!has_current_facts(member)) continue;
     for (const auto& [id, domain] : state.nodes.at(node).facts.stray_definitions) {
       const auto vm = state.vms.find(id);

@@ -140,7 +140,8 @@ bool is_path_broken(const ClusterState& state, const DeviceStatus& device, NodeI
 }
 
 bool is_removed_node(const ClusterState& state, NodeId id) {
-  if (state.view.votes.contains(id) || node_declaration(state, id) != nullptr) return false;
+  const bool is_listed = state.view.votes.contains(id) || is_satellite(state, id);
+  if (is_listed || node_declaration(state, id) != nullptr) return false;
   if (member_of(state, id) != nullptr || state.view.daemon_down.contains(id)) return false;
   const NodeState& node = state.nodes.at(id);
   if (!counts_as_dead(state, node) || sign_of_life(state, id)) return false;

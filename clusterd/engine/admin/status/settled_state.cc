@@ -17,7 +17,7 @@ void assume_online(ClusterState& copy, NodeId id) {
   node.clean_shutdown.reset();
   node.daemon_down_since.reset();
   copy.view.daemon_down.erase(id);
-  Member& member = copy.view.members[id];
+  Member& member = (is_satellite(copy, id) ? copy.view.satellites : copy.view.voters)[id];
   member.boot = node.boot;
   member.phase = MemberPhase::synced;
   member.inventory_done = true;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/absent_nodes.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
@@ -13,6 +14,7 @@
 #include "clusterd/notices/drill.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/standby_rules.h"
 #include "clusterd/notices/storage.h"
 
@@ -204,6 +206,11 @@ std::optional<Notice> check_other_losses(const ClusterState& state, const Loss& 
   return {};
 }
 
+// Unlike the loss of a voter, that of a satellite does not halt the log until it is recorded.
+bool may_have_hit_satellite(const ClusterState& state, const Loss& loss) {
+  return loss.attempts != 0 && !undecided_satellites(state).empty();
+}
+
 void record_fence_time(NodeState& node, const PowerOperationResult& body) {
   for (const std::string& device : body.level) {
     // A device that was reconfigured during the fence has no status.
@@ -361,7 +368,8 @@ bool is_off_conclusive(const ClusterState& state, const NodeBoot& target,
     return false;
   }
   const auto& loss = state.nodes.at(target.node).loss;
-  if (loss && (loss->manual == ManualFence::cancelled || check_other_losses(state, *loss))) {
+  if (loss && (loss->manual == ManualFence::cancelled || check_other_losses(state, *loss) ||
+               may_have_hit_satellite(state, *loss))) {
     return false;
   }
   return is_fencing_level(state, target.node, level) && !sign_of_life(state, target.node) &&
@@ -495,6 +503,7 @@ std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
   const Member* executor = synced_member(state, body.executor);
   const std::string executor_name = node_name(state, body.executor);
   if (executor == nullptr) return notice::node_not_synced(executor_name);
+  if (is_satellite(state, body.executor)) return notice::node_not_voter(executor_name);
   // A node may query its own devices, but never fences itself. A member is fenced only at an
   // operator's request (R19, S6).
   if (body.kind != PowerOpKind::power_status) {
@@ -546,7 +555,8 @@ std::optional<Notice> on(ApplyContext& entry, const PowerOperationResult& body) 
 }
 
 // No fence was executed, so the status results are the only evidence (R18). They count only if the
-// devices are trusted, the node cannot be suspended, and the current view has lost the node.
+// devices are trusted, the node cannot be suspended, and the current view has lost the node. A
+// satellite need only be suspect, and this entry then also declares it lost (R41).
 std::optional<Notice> on(ApplyContext& entry, const FoundOff& body) {
   ClusterState& state = entry.state;
   if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
@@ -555,9 +565,13 @@ std::optional<Notice> on(ApplyContext& entry, const FoundOff& body) {
   const auto found = state.nodes.find(body.target.node);
   if (found == state.nodes.end()) return unknown_node_notice(state, name);
   const NodeState& node = found->second;
-  if (may_be_in_ring(state, body.target)) return notice::fence_target_in_ring(name);
+  const bool is_early =
+      may_fail_over_early(state, body.target.node) && node.boot == body.target.boot;
+  if (!is_early && may_be_in_ring(state, body.target)) return notice::fence_target_in_ring(name);
   if (is_replaced(state, body.target.node)) return notice::fence_target_replaced(name);
-  if (!node.loss || node.loss->boot != body.target.boot) return notice::fence_target_not_lost(name);
+  if (!is_early && (!node.loss || node.loss->boot != body.target.boot)) {
+    return notice::fence_target_not_lost(name);
+  }
   if (body.level.empty()) return notice::precheck_without_devices(name);
   if (!is_fencing_level(state, body.target.node, body.level)) {
     return notice::precheck_level_unknown(name);
@@ -569,6 +583,7 @@ std::optional<Notice> on(ApplyContext& entry, const FoundOff& body) {
   for (const std::string& device : body.level) {
     if (node.device_status.at(device).at > off_at) return notice::precheck_outdated(name, device);
   }
+  if (is_early) remove_satellites(state, {body.target.node});
   FlatMap<std::string, Outcome> devices;
   for (const std::string& device : body.level) devices[device] = Outcome::done;
   const auto failover = state.failovers.find(node.loss->failover);

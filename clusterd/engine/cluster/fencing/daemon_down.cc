@@ -24,6 +24,11 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
     if (other == id || synced_member(state, other) != nullptr) continue;
     return notice::daemon_down_on_other_node(node_name(state, other));
   }
+  for (const NodeId other : state.view.daemon_down) {
+    if (other == id || !is_satellite(state, other) || state.nodes.at(other).clean_shutdown)
+      continue;
+    return notice::daemon_down_on_other_node(node_name(state, other));
+  }
   if (const auto other = member_losing_quorum(state, id)) {
     return notice::daemon_down_needed_for_quorum(node_name(state, *other));
   }
@@ -79,7 +84,7 @@ std::optional<PendingFence> receiving_node_fence(const ClusterState& state, Node
 std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId id) {
   std::uint64_t remaining = 0;
   for (const auto& [other, votes] : state.view.votes) remaining += other == id ? 0 : votes;
-  for (const auto& [other, member] : state.view.members) {
+  for (const auto& [other, member] : state.view.voters) {
     const VoteStatus& status = state.nodes.at(other).facts.votes;
     const bool keeps = status.quorum == 0 ? synced_vote_majority(state, id)  // not reported yet
                                           : remaining + status.device_votes >= status.quorum;

@@ -26,7 +26,7 @@ bool can_execute(const ClusterState& state, NodeId id, const Member& member) {
 // Returns whether a member that may have to fence `target` has not queried its devices yet.
 bool has_untested_executor(const ClusterState& state, NodeId target) {
   const auto& polled = state.nodes.at(target).devices_polled_at;
-  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+  return std::ranges::any_of(state.view.voters, [&](const auto& member) {
     const NodeId id = member.first;
     return id != target && !polled.contains(id) && can_execute(state, id, member.second);
   });
@@ -38,8 +38,8 @@ ClusterTime next_query_time(const ClusterState& state, NodeId target, const Devi
     return device.at + kUnverifiedInterval;
   const Duration interval = state.config.cluster.timers.fence_monitor_interval;
   if (has_untested_executor(state, target)) {
-    // After a cold start, each member queries every other one. Limit that to one query per second.
-    const Duration paced = std::chrono::seconds(std::ssize(state.view.members));
+    // After a cold start, each voter queries every other node. Limit that to one query per second.
+    const Duration paced = std::chrono::seconds(std::ranges::distance(state.view.members()));
     return device.at + std::min(interval, std::max(kUntestedInterval, paced));
   }
   const bool all_reach_it = device.unreachable_from.empty();
@@ -149,7 +149,7 @@ bool has_free_calls(const ClusterState& state, NodeId id, const Calls& running) 
 
 std::vector<NodeId> fence_executors(const ClusterState& state, NodeId target) {
   std::vector<NodeId> able;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.voters) {
     if (id != target && can_execute(state, id, member)) able.push_back(id);
   }
   const auto reaches_all = [&devices = state.nodes.at(target).device_status](NodeId id) {
@@ -190,7 +190,7 @@ void plan_device_monitoring(const ClusterState& state, ClusterTime now, bool bus
     const NodeId id = query.target;
     if (!has_free_calls(state, id, running)) continue;
     plan.intents.push_back(OperatePower{PowerOpKind::power_status,
-                                        NodeBoot{id, state.view.members.at(id).boot},
+                                        NodeBoot{id, state.view.member(id).boot},
                                         next_query_executor(state, id)});
     add_calls(state, id, running);
   }

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/fencing.h"
@@ -90,7 +91,7 @@ void FenceExecutor::cancel_closed(StepContext& context) {
 
 void FenceExecutor::report_results(StepContext& context) {
   if (!context.follows_log()) return;
-  for (const auto& [op, local] : operations_) {
+  for (auto& [op, local] : operations_) {
     if (local.result && may_report(context, local)) context.propose(*local.result);
   }
 }
@@ -99,22 +100,46 @@ void FenceExecutor::report_results(StepContext& context) {
 // after all synced members have acknowledged a barrier, which is a Tick entry. A powered-off node
 // cannot do that, so its loss is logged first (R17). Without the barrier, a delayed Corosync token
 // could still deliver the result in the old view.
-bool FenceExecutor::may_report(StepContext& context, const LocalOperation& local) {
+bool FenceExecutor::may_report(StepContext& context, LocalOperation& local) {
   constexpr Duration kPowerOffDelay{2000};
   const PowerOperationResult& result = *local.result;
   const auto& open = context.state().nodes.at(result.target).power;
   const bool is_fence = open && open->id == result.op && open->kind == PowerOpKind::fence;
   if (!is_fence || result.outcome != Outcome::done) return true;
-  if (local.barrier != LogIndex{}) return context.stable(local.barrier);
+  if (local.barrier != LogIndex{}) {
+    return context.stable(local.barrier) && are_satellites_accounted_for(context.state(), local);
+  }
   // If the target still acknowledges the barrier, its devices become untrusted. A relay may open
   // only after its device has reported "off", so wait before sending the barrier.
   const Instant powered_off = local.ended_at + kPowerOffDelay;
-  if (context.view()->ring.contains(result.target) && context.now() < powered_off) {
+  const ClusterState& state = context.state();
+  const bool responds = is_satellite(state, result.target)
+                            ? !is_suspect(state, result.target)
+                            : context.view()->ring.contains(result.target);
+  if (responds && context.now() < powered_off) {
     context.wake_at(powered_off);
   } else {
     context.propose(Tick{result.op});
   }
   return false;
+}
+
+// Satellites acknowledge nothing. Instead, every synced voter probes them after the barrier, and
+// each that has not replied must then respond or be declared lost (R41).
+bool FenceExecutor::are_satellites_accounted_for(const ClusterState& state, LocalOperation& local) {
+  const SatelliteTable& table = state.satellites;
+  if (table.nodes.empty() || table.barrier.index < local.barrier) return true;
+  if (!local.suspects) {
+    for (const auto& [id, member] : state.view.voters) {
+      if (member.phase != MemberPhase::synced) continue;
+      const auto report = table.reports.find(id);
+      if (report == table.reports.end() || report->second.barrier.index < local.barrier)
+        return false;
+    }
+    local.suspects = undecided_satellites(state);
+  }
+  erase_if(*local.suspects, [&](NodeId id) { return !is_undecided(state, id); });
+  return local.suspects->empty();
 }
 
 void FenceExecutor::dispatch(StepContext& context) {

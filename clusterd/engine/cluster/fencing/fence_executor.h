@@ -35,13 +35,17 @@ class FenceExecutor {
     std::optional<PowerOperationResult> result;  // empty while the fence agents run
     Instant ended_at;
     LogIndex barrier;  // of the Tick that follows a successful fence; {} until it is applied
+    // The satellites that were silent after the barrier, and whose state is still unknown.
+    std::optional<FlatSet<NodeId>> suspects;
 
-    CLUSTERD_FIELDS(s.result, s.ended_at, s.barrier);
+    CLUSTERD_FIELDS(s.result, s.ended_at, s.barrier, s.suspects);
   };
 
   void begin(StepContext& context, NodeId target, const NodeState& node);
   void return_unstarted(StepContext& context);
-  [[nodiscard]] static bool may_report(StepContext& context, const LocalOperation& local);
+  [[nodiscard]] static bool may_report(StepContext& context, LocalOperation& local);
+  [[nodiscard]] static bool are_satellites_accounted_for(const ClusterState& state,
+                                                         LocalOperation& local);
 
   std::map<OpId, LocalOperation> operations_;
 };

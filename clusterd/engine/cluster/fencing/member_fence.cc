@@ -29,7 +29,7 @@ bool has_trusted_level(const ClusterState& state, NodeId id) {
 bool is_needed_for_quorum(const ClusterState& state, NodeId id) {
   if (synced_vote_majority(state, id)) return false;
   const bool others_synced = std::ranges::all_of(state.view.votes, [&](const auto& other) {
-    return other.first == id || synced_member(state, other.first) != nullptr;
+    return other.first == id || synced_voter(state, other.first) != nullptr;
   });
   return state.view.votes.size() != 2 || !others_synced || member_losing_quorum(state, id);
 }

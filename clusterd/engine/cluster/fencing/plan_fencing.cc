@@ -114,8 +114,11 @@ bool needs_confirmation(const ClusterState& state, NodeId id) {
   const bool awaited = !loss.shut_down_cleanly && !state.view.daemon_down.contains(id) &&
                        is_report_awaited(state, id);
   const bool blocks_other_fence = !fences_awaiting(state, id).empty();
-  return state.view.authority == Authority::restricted || awaited || blocks_other_fence ||
-         holds_vms_or_copies(state, {id, loss.boot});
+  // A restricted view starts no VM, and only the death of a voter can give it authority (R8).
+  if (state.view.authority == Authority::restricted) {
+    return !is_satellite(state, id) || blocks_other_fence;
+  }
+  return awaited || blocks_other_fence || holds_vms_or_copies(state, {id, loss.boot});
 }
 
 // Returns whether something waits for this absent node, although it is not going to be fenced now.
@@ -124,14 +127,16 @@ bool waits_without_fence(const ClusterState& state, NodeId id, ClusterTime now) 
   if (is_shutdown_complete(state)) return false;
   if (node.loss) {
     if (node.loss->manual != ManualFence::none || node.loss->ambiguous) return false;
+    // Even an idle satellite counts against the limit until it is confirmed dead.
+    if (is_satellite(state, id) && satellite_loss_blocker(state)) return true;
     return needs_confirmation(state, id) ? fence_blocker(state, now).has_value()
                                          : is_report_awaited(state, id);
   }
   if (is_cluster_powering_off(state)) return false;
   // Fewer than half of the nodes may act only if all others are confirmed dead (R8).
   const bool restricts_view = state.view.authority == Authority::restricted &&
-                              state.view.wait_for_all && state.view.daemon_down.empty() &&
-                              !synced_half(state);
+                              state.view.wait_for_all && !has_voter_without_daemon(state) &&
+                              !synced_half(state) && !is_satellite(state, id);
   return restricts_view || is_report_awaited(state, id) ||
          holds_vms_or_copies(state, {id, node.boot});
 }
@@ -283,6 +288,7 @@ Notice describe_device_wait(const ClusterState& state, NodeId id, ClusterTime no
   }
   if (!needs_confirmation(state, id)) {
     if (is_shutdown_complete(state)) return shutdown_notice(state).value();
+    if (state.view.authority == Authority::restricted) return view_blocker(state).value();
     return notice::fence_not_needed(node_name(state, id));
   }
   Notice next = describe_next_attempt(state, id, now);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
@@ -12,6 +13,13 @@ namespace {
 // No log entry has this epoch, so the ids of pre-check queries cannot clash with an intent.
 constexpr Epoch kPrecheckEpoch{0};
 constexpr Duration kPrecheckRetryDelay{500};
+
+// Returns the boot of a node that is not lost yet, or nil. "Off" shows that a boot has ended only
+// if the query began after that boot was known to be running.
+BootId boot_to_check(const ClusterState& state, NodeId id) {
+  if (const Member* member = member_of(state, id)) return member->boot;
+  return may_fail_over_early(state, id) ? state.nodes.at(id).boot : BootId{};
+}
 
 }  // namespace
 
@@ -53,17 +61,21 @@ bool PowerPrecheck::on(StepContext& context, const PowerOperationEnded& event) {
 }
 
 void PowerPrecheck::reconcile(StepContext& context) {
-  if (silent_.empty() && checks_.empty()) return;
+  const FlatSet<NodeId> suspects = undecided_satellites(context.state());
+  if (silent_.empty() && suspects.empty() && checks_.empty()) return;
   end_obsolete_checks(context);
-  if (context.synced() && is_responsible(context)) begin_checks(context);
+  if (context.synced() && is_responsible(context)) {
+    begin_checks(context, silent_);
+    begin_checks(context, suspects);
+  }
   for (auto& [node, check] : checks_) query_if_due(context, node, check);
   if (!context.may_act()) return;
   for (auto& [node, check] : checks_) report_if_lost(context, node, check);
 }
 
-// Only the reachable member with the lowest node id queries, so that a BMC is not flooded.
+// Only the reachable voter with the lowest node id queries, so that a BMC is not flooded.
 bool PowerPrecheck::is_responsible(const StepContext& context) const {
-  for (const auto& [id, member] : context.state().view.members) {
+  for (const auto& [id, member] : context.state().view.voters) {
     if (id == context.self().node) return true;
     if (!silent_.contains(id)) return false;
   }
@@ -77,7 +89,8 @@ void PowerPrecheck::end_obsolete_checks(StepContext& context) {
     const auto& [id, check] = *next;
     const auto node = state.nodes.find(id);
     const Member* member = member_of(state, id);
-    const bool obsolete = !silent_.contains(id) || node == state.nodes.end() ||
+    const bool is_silent = silent_.contains(id) || is_suspect(state, id);
+    const bool obsolete = !is_silent || node == state.nodes.end() ||
                           node->second.dead.contains(check.boot) ||
                           (member != nullptr && member->boot != check.boot);
     if (!obsolete) {
@@ -90,19 +103,16 @@ void PowerPrecheck::end_obsolete_checks(StepContext& context) {
   }
 }
 
-// Only a boot that the replica lists as a member is checked: "off" shows that a boot has ended only
-// if the query began after that boot was known to be running.
-void PowerPrecheck::begin_checks(StepContext& context) {
+void PowerPrecheck::begin_checks(StepContext& context, const FlatSet<NodeId>& silent) {
   const ClusterState& state = context.state();
-  for (const NodeId& id : silent_) {
-    const Member* member = member_of(state, id);
+  for (const NodeId& id : silent) {
+    const BootId boot = boot_to_check(state, id);
     const NodeDeclaration* declaration = node_declaration(state, id);
-    if (id == context.self().node || member == nullptr || member->boot == BootId{} ||
-        declaration == nullptr || declaration->fencing.empty() ||
-        state.nodes.at(id).facts.may_sleep) {
+    if (id == context.self().node || boot == BootId{} || declaration == nullptr ||
+        declaration->fencing.empty() || state.nodes.at(id).facts.may_sleep) {
       continue;
     }
-    checks_.try_emplace(id, Check{member->boot, 0, {}, Scheduled{context.now()}});
+    checks_.try_emplace(id, Check{boot, 0, {}, Scheduled{context.now()}});
   }
 }
 
@@ -110,7 +120,8 @@ void PowerPrecheck::query_if_due(StepContext& context, NodeId node, Check& check
   const ClusterState& state = context.state();
   const auto* scheduled = std::get_if<Scheduled>(&check.phase);
   // Once the view has lost the node, regular fencing takes over.
-  if (scheduled == nullptr || member_of(state, node) == nullptr || !context.quorate()) return;
+  const bool is_lost = member_of(state, node) == nullptr && !is_undecided(state, node);
+  if (scheduled == nullptr || is_lost || !context.quorate()) return;
   if (context.now() < scheduled->at) return context.wake_at(scheduled->at);
   FenceLevels levels = fence_levels(state, node);
   if (levels.empty()) return;
@@ -127,13 +138,15 @@ void PowerPrecheck::query_if_due(StepContext& context, NodeId node, Check& check
                              0});
 }
 
-// The result counts only in a view that has lost this boot (R16). It is proposed once in each
-// epoch; if it is rejected, the node is fenced as usual.
+// The result counts only in a view that has lost this boot (R16), or for a suspect satellite. It is
+// proposed once in each epoch; if it is rejected, the node is fenced as usual.
 void PowerPrecheck::report_if_lost(StepContext& context, NodeId node, Check& check) {
   auto* off = std::get_if<ConfirmedOff>(&check.phase);
   if (off == nullptr || off->reported_in == context.epoch()) return;
   const auto& loss = context.state().nodes.at(node).loss;
-  if (!loss || loss->boot != check.boot || member_of(context.state(), node) != nullptr) return;
+  const bool is_lost =
+      loss && loss->boot == check.boot && member_of(context.state(), node) == nullptr;
+  if (!is_lost && !may_fail_over_early(context.state(), node)) return;
   off->reported_in = context.epoch();
   context.propose(FoundOff{{node, check.boot}, off->devices, context.now() - off->at});
 }

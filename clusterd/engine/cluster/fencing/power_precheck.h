@@ -62,7 +62,7 @@ class PowerPrecheck {
 
   [[nodiscard]] bool is_responsible(const StepContext& context) const;
   void end_obsolete_checks(StepContext& context);
-  void begin_checks(StepContext& context);
+  void begin_checks(StepContext& context, const FlatSet<NodeId>& silent);
   static void query_if_due(StepContext& context, NodeId node, Check& check);
   static void report_if_lost(StepContext& context, NodeId node, Check& check);
 

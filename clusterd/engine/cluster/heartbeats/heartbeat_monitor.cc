@@ -25,13 +25,11 @@ void HeartbeatMonitor::reconcile(StepContext& context) {
     configuration_ = wanted;
     context.emit(std::move(wanted));
   }
-  // A node becomes synced only by a log entry, which changes the position.
-  if (context.synced()) {
-    const Statuses& reported = state.nodes.at(context.self().node).storages;
-    if (Statuses current = statuses(reported); current != reported) {
-      context.propose(ReportStorage{std::move(current)});
-      return;
-    }
+  if (!context.synced()) return;
+  const Statuses& reported = state.nodes.at(context.self().node).storages;
+  if (Statuses current = statuses(reported); current != reported) {
+    context.propose(ReportStorage{std::move(current)});
+    return;
   }
   current_at_ = state.position;
 }

@@ -82,7 +82,7 @@ bool is_heartbeat_check_pending(const ClusterState& state, NodeId node) {
   if (!loss || state.time - loss->since >= kHeartbeatTimeout) return false;
   const auto storages = heartbeat_storages(state, node);
   return std::any_of(storages.begin(), storages.end(), [&](const auto& storage) {
-    return std::any_of(state.view.members.begin(), state.view.members.end(), [&](const auto& m) {
+    return std::ranges::any_of(state.view.members(), [&](const auto& m) {
       const auto& reported = state.nodes.at(m.first).storages;
       const auto status = reported.find(storage.first);
       return m.second.phase == MemberPhase::synced && status != reported.end() &&
@@ -100,8 +100,7 @@ const std::string* storage_problem(const ClusterState& state, NodeId node,
   };
   const std::string* const problem = lost(node);
   if (problem == nullptr) return nullptr;
-  const auto& members = state.view.members;
-  const bool elsewhere = std::any_of(members.begin(), members.end(), [&](const auto& member) {
+  const bool elsewhere = std::ranges::any_of(state.view.members(), [&](const auto& member) {
     return member.second.phase == MemberPhase::synced && provides(state, member.first, storage) &&
            lost(member.first) == nullptr;
   });

@@ -52,7 +52,7 @@ std::vector<StorageLoss> storage_losses(const ClusterState& state, NodeId node) 
     if (!status.lost) continue;
     StorageLoss loss{name, {}, {}};
     std::optional<ClusterTime> available;
-    for (const auto& [other, member] : state.view.members) {
+    for (const auto& [other, member] : state.view.members()) {
       if (!has_written_since(state, other, node, name)) continue;
       loss.writers.insert(other);
       keep_earliest(available, storage_changed_at(state, other, name));

@@ -2,11 +2,9 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/absent_nodes.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
-#include "clusterd/engine/cluster/fencing/daemon_down.h"
-#include "clusterd/engine/cluster/fencing/drill_fence.h"
-#include "clusterd/engine/cluster/fencing/member_fence.h"
-#include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/node_names.h"
@@ -16,22 +14,6 @@
 
 namespace clusterd {
 namespace {
-
-// Counts a loss or an unannounced reboot. Too many within an hour put the node in quarantine.
-void note_unclean_exit(ClusterState& state, NodeId id) {
-  NodeState& node = state.nodes.at(id);
-  if (drill_fence_of(state, node, node.boot) != nullptr) return;
-  const bool before = quarantined_until(node, state.time).has_value();
-  std::erase_if(node.unclean_exits,
-                [&](ClusterTime at) { return at + kUncleanWindow <= state.time; });
-  node.unclean_exits.push_back(state.time);
-  if (node.unclean_exits.size() > kUncleanExits) {
-    node.unclean_exits.erase(node.unclean_exits.begin());
-  }
-  if (before || !quarantined_until(node, state.time)) return;
-  record(state, EventKind::alarm, id, std::nullopt,
-         notice::node_entered_quarantine(node_name(state, id), kUncleanExits));
-}
 
 // A new boot of the same machine confirms that all its earlier boots are dead.
 void confirm_earlier_boots_dead(ApplyContext& entry, NodeId id, const Member& member) {
@@ -69,15 +51,92 @@ void note_return(ClusterState& state, NodeState& node, const Member& member) {
   if (node.clean_shutdown && node.clean_shutdown->boot != member.boot) node.clean_shutdown.reset();
 }
 
+// Returns the nodes that may have booted since the previous view.
+FlatSet<NodeId> booted_since(const ClusterState& state, const ActiveView& before,
+                             const ActiveView& now) {
+  FlatSet<NodeId> booted;
+  for (const auto& [id, member] : now.voters) {
+    const auto node = state.nodes.find(id);
+    const bool known = node != state.nodes.end() && node->second.boot == member.boot;
+    if (!known) booted.insert(id);
+  }
+  for (const NodeId id : now.daemon_down) {
+    if (!before.daemon_down.contains(id) && before.find(id) == nullptr) booted.insert(id);
+  }
+  return booted;
+}
+
+// Ends the power operations whose executor is no longer a synced member, so that another member can
+// take over (R19). The old fence agent may still be running, so post_fence_delay applies.
+void abandon_power(ClusterState& state) {
+  for (auto& [id, node] : state.nodes) {
+    if (!node.power) continue;
+    const Member* executor = synced_member(state, node.power->executor.node);
+    if (executor != nullptr && executor->incarnation == node.power->executor_incarnation) continue;
+    if (node.power->kind == PowerOpKind::fence) {
+      node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
+    }
+    if (node.loss) {
+      if (node.power->kind == PowerOpKind::fence && !node.loss->unclear_fence) {
+        node.loss->unclear_fence = node.power->id.index;
+      }
+      note_losses_during_fence(state, id, *node.power);
+      ++node.loss->attempts;
+      // The next executor takes over at once. After repeated failures it waits for fence_backoff,
+      // so that the node is not fenced in a tight loop (S6).
+      const ClusterTime backoff_end = node.power->since + state.config.cluster.timers.fence_backoff;
+      node.loss->next_attempt = node.loss->attempts > 3 ? backoff_end : state.time;
+      node.loss->last_failure =
+          notice::fence_executor_lost(node_name(state, node.power->executor.node));
+    }
+    node.power.reset();
+  }
+}
+
+// Admitting a late member must not undo a Synced or Demote entry that was applied after the sender
+// built the InstallView.
+void keep_phases(ActiveView& view, const ActiveView& before) {
+  for (auto& [id, member] : view.voters) {
+    const auto known = before.voters.find(id);
+    const bool same =
+        known != before.voters.end() && known->second.incarnation == member.incarnation;
+    if (same) member.phase = known->second.phase;
+  }
+}
+
+// A satellite becomes a voter only when its node id is in the ring. The nodelist alone would make
+// it a lost one. All other satellites keep their standing, unless their attachments cannot
+// continue.
+void keep_satellites(ClusterState& state, const ActiveView& before, const InstallView& body) {
+  SatelliteTable& table = state.satellites;
+  erase_if(table.nodes, [&](const auto& node) {
+    return body.members.contains(node.first) || body.daemon_down.contains(node.first);
+  });
+  if (!body.admits_late_members) table.reports.clear();
+  const bool restarted = !body.admits_late_members && (body.cold_start || !body.trusted);
+  for (auto& [id, satellite] : table.nodes) {
+    satellite.may_be_booting = satellite.may_be_booting || body.cold_start;
+    const Member* member = before.find(id);
+    const bool is_too_old = member != nullptr && member->phase == MemberPhase::synced &&
+                            member->feature_level < body.feature_level;
+    if (member != nullptr && !restarted && !is_too_old) {
+      state.view.satellites[id] = *member;
+    } else if (member != nullptr || before.daemon_down.contains(id)) {
+      state.view.daemon_down.insert(id);
+    }
+  }
+}
+
+}  // namespace
+
 void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveView& before,
                   bool cold_start) {
   ClusterState& state = entry.state;
   NodeState& node = state.nodes[id];
-  const auto previous = before.members.find(id);
-  const bool known =
-      previous != before.members.end() && previous->second.incarnation == member.incarnation;
-  member.inventory_done = known && previous->second.inventory_done &&
-                          previous->second.phase == MemberPhase::synced &&
+  const Member* previous = before.find(id);
+  const bool known = previous != nullptr && previous->incarnation == member.incarnation;
+  member.inventory_done = known && previous->inventory_done &&
+                          previous->phase == MemberPhase::synced &&
                           member.phase == MemberPhase::synced;
   // The member clears no_quorum only with its next InventoryDone, which libvirt may delay forever.
   if (!member.inventory_done) node.facts.no_quorum = false;
@@ -105,12 +164,11 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   if (!other_machine) confirm_earlier_boots_dead(entry, id, member);
   // The node rebooted so quickly that no view lost it. At a cold start all nodes have rebooted,
   // which does not indicate a fault in this one.
-  const bool rebooted = previous != before.members.end() && previous->second.boot != BootId{} &&
+  const bool rebooted = previous != nullptr && previous->boot != BootId{} &&
                         node.boot != BootId{} && node.boot != member.boot && !node.clean_shutdown;
   if (rebooted && !cold_start) note_unclean_exit(state, id);
   // A member whose Hello was late is in the previous view already, but without a boot.
-  const bool returned =
-      node.loss || previous == before.members.end() || previous->second.boot == BootId{};
+  const bool returned = node.loss || previous == nullptr || previous->boot == BootId{};
   note_return(state, node, member);
   if (node.machine != member.machine) {
     release_name(state, id);
@@ -145,127 +203,18 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   }
 }
 
-// Returns the nodes that may have booted since the previous view.
-FlatSet<NodeId> booted_since(const ClusterState& state, const ActiveView& before,
-                             const ActiveView& now) {
-  FlatSet<NodeId> booted;
-  for (const auto& [id, member] : now.members) {
-    const auto node = state.nodes.find(id);
-    const bool known = node != state.nodes.end() && node->second.boot == member.boot;
-    if (!known) booted.insert(id);
-  }
-  for (const NodeId id : now.daemon_down) {
-    if (!before.daemon_down.contains(id) && !before.members.contains(id)) booted.insert(id);
-  }
-  return booted;
-}
-
 // An operator may have started a VM manually on a newly booted node. A VM that the cluster has
 // never started therefore also waits for these nodes to report that they do not run it.
-void await_reports_from(ClusterState& state, const FlatSet<NodeId>& booted) {
+void note_booted(ClusterState& state, const FlatSet<NodeId>& booted) {
   if (booted.empty()) return;
+  for (auto& [id, node] : state.nodes) {
+    if (booted.contains(id)) node.facts.no_hypervisor = false;  // also if its daemon is down
+  }
   for (const auto& [id, vm] : state.vms) {
     if (vm.last_host || !vm.holders.empty()) continue;
     state.vms.at(id).awaiting.insert(booted.begin(), booted.end());
   }
 }
-
-// Ends the power operations whose executor is no longer a synced member, so that another member can
-// take over (R19). The old fence agent may still be running, so post_fence_delay applies.
-void abandon_power(ClusterState& state) {
-  for (auto& [id, node] : state.nodes) {
-    if (!node.power) continue;
-    const Member* executor = synced_member(state, node.power->executor.node);
-    if (executor != nullptr && executor->incarnation == node.power->executor_incarnation) continue;
-    if (node.power->kind == PowerOpKind::fence) {
-      node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
-    }
-    if (node.loss) {
-      if (node.power->kind == PowerOpKind::fence && !node.loss->unclear_fence) {
-        node.loss->unclear_fence = node.power->id.index;
-      }
-      note_losses_during_fence(state, id, *node.power);
-      ++node.loss->attempts;
-      // The next executor takes over at once. After repeated failures it waits for fence_backoff,
-      // so that the node is not fenced in a tight loop (S6).
-      const ClusterTime backoff_end = node.power->since + state.config.cluster.timers.fence_backoff;
-      node.loss->next_attempt = node.loss->attempts > 3 ? backoff_end : state.time;
-      node.loss->last_failure =
-          notice::fence_executor_lost(node_name(state, node.power->executor.node));
-    }
-    node.power.reset();
-  }
-}
-
-// Admitting a late member must not undo a Synced or Demote entry that was applied after the sender
-// built the InstallView.
-void keep_phases(ActiveView& view, const ActiveView& before) {
-  for (auto& [id, member] : view.members) {
-    const auto known = before.members.find(id);
-    const bool same =
-        known != before.members.end() && known->second.incarnation == member.incarnation;
-    if (same) member.phase = known->second.phase;
-  }
-}
-
-// A lost node that is back in the ring is alive or has rebooted. Cancels its fence, unless an
-// operator requested it, to give its daemon time to join.
-void suspend_fence(ClusterState& state, NodeState& node) {
-  const bool fencing = node.power && node.power->kind == PowerOpKind::fence;
-  if (!node.loss || node.loss->manual == ManualFence::requested || !fencing) return;
-  node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
-  node.power.reset();
-}
-
-Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) {
-  const std::string name = node_name(state, id);
-  if (!was_member) return notice::node_daemon_not_started(name);
-  const Notice outlook = awaits_watchdog_reset(state, id, state.time)
-                             ? notice::daemon_left_for_reset()
-                             : daemon_loss_outlook(state, id);
-  return state.config.cluster.on_daemon_death == OnDaemonDeath::fence ||
-                 announced_fence(state, id, state.time) || daemon_down_fence(state, id, state.time)
-             ? notice::node_daemon_died(name, outlook)
-             : notice::node_daemon_died_no_fence(name, outlook);
-}
-
-// Classifies the nodes that are not members of the new view: their daemon is down (R22), they were
-// shut down cleanly and may still rejoin, or they are lost. Returns the newly lost nodes.
-FlatSet<NodeId> classify_absent_nodes(ClusterState& state, const ActiveView& before,
-                                      bool cold_start) {
-  FlatSet<NodeId> lost;
-  for (auto& [id, node] : state.nodes) {
-    const bool daemon_down = state.view.daemon_down.contains(id);
-    node.daemon_died =
-        daemon_down && !cold_start && (node.daemon_died || before.members.contains(id));
-    if (!daemon_down) {
-      node.daemon_down_since.reset();
-    } else if (!node.daemon_down_since) {
-      node.daemon_down_since = state.time;
-      node.power_watch.reset();
-      suspend_fence(state, node);
-    }
-    if (daemon_down && !before.daemon_down.contains(id) && !node.clean_shutdown) {
-      record(state, EventKind::node_daemon_down, id, std::nullopt,
-             daemon_down_event(state, id, before.members.contains(id)));
-    }
-    const bool absent = member_of(state, id) == nullptr && !daemon_down;
-    const bool has_failed = absent || (daemon_down && !node.clean_shutdown);
-    if (has_failed && node.boot != BootId{}) node.expected_until.reset();
-    // A request to fence a node that is already dead is obsolete.
-    if (absent && !is_absent_and_unconfirmed(state, id)) node.fence_requested.reset();
-    if (node.loss || !is_absent_and_unconfirmed(state, id)) continue;
-    const bool waits = node.clean_shutdown && node.clean_shutdown->boot == node.boot &&
-                       (state.time < node.clean_shutdown->deadline || is_fully_drained(state, id));
-    if (waits) continue;
-    mark_lost(state, id, cold_start);
-    if (!cold_start) note_unclean_exit(state, id);
-    lost.insert(id);
-  }
-  return lost;
-}
-
-}  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
   ClusterState& state = entry.state;
@@ -287,15 +236,13 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
   state.view = ActiveView{body.members,      body.daemon_down,  body.votes,
                           body.device_votes, body.wait_for_all, Authority::restricted};
   if (body.admits_late_members) keep_phases(state.view, before);
+  keep_satellites(state, before, body);
   record_names(state, body.names);
   const FlatSet<NodeId> booted = booted_since(state, before, state.view);
-  for (auto& [id, member] : state.view.members) {
+  for (auto& [id, member] : state.view.voters) {
     admit_member(entry, id, member, before, body.cold_start);
   }
-  for (auto& [id, node] : state.nodes) {
-    if (booted.contains(id)) node.facts.no_hypervisor = false;  // also if its daemon is down
-  }
-  await_reports_from(state, booted);
+  note_booted(state, booted);
   entry.observer.view_installed(state,
                                 !body.admits_late_members && (body.cold_start || !body.trusted));
   clear_watchdog_expiries(state);
@@ -305,7 +252,7 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
   abandon_power(state);
   update_authority(state);
   std::vector<std::string> members;
-  for (const auto& [id, member] : state.view.members) members.push_back(node_name(state, id));
+  for (const auto& [id, member] : state.view.voters) members.push_back(node_name(state, id));
   std::optional<std::uint32_t> new_level;
   if (body.feature_level > state.feature_level) {
     state.feature_level = body.feature_level;
@@ -320,13 +267,11 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
 
 std::optional<Notice> on(ApplyContext& entry, const Leave& body) {
   ClusterState& state = entry.state;
-  const auto member = state.view.members.find(entry.sender);
-  if (member == state.view.members.end() || member->second.boot != body.boot) {
-    return notice::sender_not_member();
-  }
+  const Member* member = member_of(state, entry.sender);
+  if (member == nullptr || member->boot != body.boot) return notice::sender_not_member();
   const std::string name = node_name(state, entry.sender);
   // A clean shutdown asserts that the node runs no VM that it has not reported.
-  if (!member->second.inventory_done) return notice::leave_before_inventory(name);
+  if (!member->inventory_done) return notice::leave_before_inventory(name);
   // The node remains the holder of its VMs, because they continue to run without the daemon.
   const Duration grace = state.config.cluster.timers.rejoin_timeout;
   state.nodes[entry.sender].clean_shutdown = CleanShutdown{body.boot, state.time + grace};
@@ -340,8 +285,8 @@ std::optional<Notice> on(ApplyContext& entry, const Leave& body) {
 
 std::optional<Notice> on(ApplyContext& entry, const Synced&) {
   ClusterState& state = entry.state;
-  const auto found = state.view.members.find(entry.sender);
-  if (found == state.view.members.end()) return notice::sender_not_member();
+  const auto found = state.view.voters.find(entry.sender);
+  if (found == state.view.voters.end()) return notice::sender_not_member();
   Member& member = found->second;
   if (member.incarnation != entry.message.incarnation) return notice::sender_not_member();
   const std::string name = node_name(state, entry.sender);
@@ -370,8 +315,8 @@ std::optional<Notice> on(ApplyContext& entry, const Demote& body) {
   ClusterState& state = entry.state;
   if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
   const std::string name = node_name(state, body.node);
-  const auto found = state.view.members.find(body.node);
-  if (found == state.view.members.end()) return notice::demote_not_member(name);
+  const auto found = state.view.voters.find(body.node);
+  if (found == state.view.voters.end()) return notice::demote_not_member(name);
   Member& member = found->second;
   if (member.incarnation != body.incarnation) return notice::demote_daemon_restarted(name);
   if (member.phase != MemberPhase::synced) return notice::node_not_synced(name);
@@ -382,6 +327,7 @@ std::optional<Notice> on(ApplyContext& entry, const Demote& body) {
   update_authority(state);
   record(state, EventKind::node_demoted, body.node, std::nullopt,
          notice::node_demoted(name, body.reason));
+  follow_satellite_reports(state);
   demand_durable(state);
   return {};
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/feature_level.h"
 #include "clusterd/notices/membership.h"
 
@@ -85,7 +86,7 @@ bool all_survivors_present(const ClusterState& state, const Hellos& hellos) {
   if (!state.is_accepted() || state.cluster == ClusterId{}) return false;
   return std::all_of(state.nodes.begin(), state.nodes.end(), [&](const auto& entry) {
     const auto& [id, node] = entry;
-    if (node.dead.contains(node.boot)) return true;
+    if (node.dead.contains(node.boot) || is_satellite(state, id)) return true;
     const auto received = hellos.find(id);
     return received != hellos.end() && received->second.hello.boot == node.boot &&
            can_win(received->second.hello) && received->second.hello.cluster == state.cluster;
@@ -143,13 +144,18 @@ bool must_reopen_view(const Hello& late, const Hello& opened_by, Epoch active) {
   return trusted_rank(late) > trusted_rank(opened_by) || late.position.epoch >= active;
 }
 
-std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos, std::uint32_t used) {
+std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos,
+                           const ClusterState& state) {
+  const std::uint32_t used = state.feature_level;
   const bool all_here = std::all_of(view.quorum.names.begin(), view.quorum.names.end(),
                                     [&](const auto& node) { return hellos.contains(node.first); });
   if (!all_here) return used;
   // Include members that have been removed from corosync.conf but are still running.
   std::uint32_t common = kFeatureLevel;
   for (const auto& [id, received] : hellos) common = std::min(common, received.hello.feature_level);
+  for (const auto& [id, satellite] : state.satellites.nodes) {
+    common = std::min(common, satellite.feature_level);
+  }
   return std::max(used, common);
 }
 
@@ -168,8 +174,10 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
                                const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
   InstallView install;
-  FlatSet<std::string_view> unlisted;  // declared nodes that the nodelist has under no name
+  FlatSet<std::string_view> unlisted;  // declared voters that the nodelist has under no name
   for (const auto& [name, node] : state.config.nodes) unlisted.insert(name);
+  for (const auto& [id, satellite] : state.satellites.nodes)
+    unlisted.erase(state.nodes.at(id).name);
   for (const auto& [id, name] : view.quorum.names) {
     unlisted.erase(name);
     const auto known = state.nodes.find(id);
@@ -208,7 +216,7 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
   install.device_votes = view.quorum.device_votes;
   install.ring = ring;
   install.epoch = opening_epoch(hellos, self, install);
-  install.feature_level = common_level(view, hellos, state.feature_level);
+  install.feature_level = common_level(view, hellos, state);
   return install;
 }
 

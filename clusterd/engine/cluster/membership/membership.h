@@ -37,7 +37,7 @@ using Hellos = FlatMap<NodeId, ReceivedHello>;
 // continuously quorate (see continues_quorum).
 [[nodiscard]] bool is_trusted(const Hellos& hellos, const Hello& winner, std::size_t nodes);
 
-// Returns whether every node that is not confirmed dead in `state` is present with its known boot
+// Returns whether every voter that is not confirmed dead in `state` is present with its known boot
 // and an intact state. No other node can then have a newer state, so the daemon of a last survivor
 // can restart without an operator.
 [[nodiscard]] bool all_survivors_present(const ClusterState& state, const Hellos& hellos);
@@ -69,9 +69,10 @@ using Hellos = FlatMap<NodeId, ReceivedHello>;
 [[nodiscard]] bool must_reopen_view(const Hello& late, const Hello& opened_by, Epoch active);
 
 // Returns the feature level for this view (R29): the highest level that all daemons support if
-// every node of corosync.conf has sent a Hello, and never less than the level `used` so far.
+// every node of corosync.conf has sent a Hello, and never less than the level that `state` uses. A
+// satellite counts with the daemon that attached last.
 [[nodiscard]] std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos,
-                                         std::uint32_t used);
+                                         const ClusterState& state);
 
 // Returns whether every member that has sent a Hello has Corosync's option wait_for_all (R8).
 [[nodiscard]] bool all_wait_for_all(const ViewChanged& view, const Hellos& hellos);

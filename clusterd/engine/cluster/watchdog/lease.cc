@@ -22,7 +22,7 @@ bool is_reliable(const ClusterState& state, const WatchdogStatus& watchdog) {
 // largest known count.
 bool prevents_renewal(const ClusterState& state, NodeId node, std::size_t count) {
   const std::size_t theirs = state.nodes.at(node).watchdog->nodes;
-  const std::size_t nodes = std::max({state.view.votes.size(), state.config.nodes.size(), theirs});
+  const std::size_t nodes = std::max(voter_count(state), theirs);
   return count + required_peers(theirs) > nodes - 1;
 }
 
@@ -32,28 +32,27 @@ bool is_leaving(const NodeState& node) {
 }
 
 bool is_staying(const ClusterState& state, NodeId id) {
-  return synced_member(state, id) != nullptr && !is_leaving(state.nodes.at(id));
+  return synced_voter(state, id) != nullptr && !is_leaving(state.nodes.at(id));
 }
 
 // Returns whether the cluster has a quorum node, and one more loss would end the leases of all
 // other nodes. Two hosts must not depend on a small machine to stay up (decision 0125).
 bool would_reset_survivors(const ClusterState& state) {
   // A renewer outlives its daemon, but then ignores every host that has rebooted since.
-  const std::size_t renewing = state.view.members.size();
+  const std::size_t renewing = state.view.voters.size();
   const bool has_quorum_node = std::ranges::any_of(state.nodes, [&](const auto& node) {
     // The report covers the time until the role is declared. A disarm needs no proof.
     return state.view.votes.contains(node.first) &&
            (is_quorum_node(state, node.first) || node.second.facts.no_hypervisor);
   });
-  return has_quorum_node &&
-         2 * renewing < std::max(state.view.votes.size(), state.config.nodes.size()) + 2;
+  return has_quorum_node && 2 * renewing < voter_count(state) + 2;
 }
 
 // Returns whether the node is to stay unarmed for now. Two members cannot confirm each other's
 // death, and the loss of one would reset the other.
 bool awaits_third_member(const ClusterState& state, NodeId node) {
   return state.config.cluster.on_quorum_loss == OnQuorumLoss::automatic &&
-         state.view.members.size() < 3 && !may_be_armed(state.nodes.at(node));
+         state.view.voters.size() < 3 && !may_be_armed(state.nodes.at(node));
 }
 
 }  // namespace
@@ -89,6 +88,7 @@ std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant 
 }
 
 bool self_fences(const ClusterState& state, NodeId node) {
+  if (is_satellite(state, node)) return false;
   const OnQuorumLoss policy = state.config.cluster.on_quorum_loss;
   if (policy != OnQuorumLoss::automatic) return policy == OnQuorumLoss::self_fence;
   return state.nodes.at(node).facts.watchdog.chosen && state.view.votes.contains(node) &&
@@ -130,12 +130,11 @@ bool needs_watchdog(const ClusterState& state, NodeId node) {
 bool has_staying_majority(const ClusterState& state) {
   const auto staying = std::ranges::count_if(
       state.view.votes, [&](const auto& node) { return is_staying(state, node.first); });
-  return 2 * static_cast<std::size_t>(staying) >
-         std::max(state.view.votes.size(), state.config.nodes.size());
+  return 2 * static_cast<std::size_t>(staying) > voter_count(state);
 }
 
 bool has_leaving_member(const ClusterState& state) {
-  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+  return std::ranges::any_of(state.view.voters, [&](const auto& member) {
     return is_leaving(state.nodes.at(member.first));
   });
 }
@@ -200,7 +199,7 @@ bool is_watchdog_expiry_confirmed(const ClusterState& state, NodeId node) {
 bool can_confirm_by_watchdog(const ClusterState& state, NodeId id) {
   const NodeState& node = state.nodes.at(id);
   if (!has_trusted_watchdog(state, node) || node.facts.may_sleep) return false;
-  const auto count = std::ranges::count_if(state.view.members, [&](const auto& member) {
+  const auto count = std::ranges::count_if(state.view.voters, [&](const auto& member) {
     return member.first != id && member.second.phase == MemberPhase::synced;
   });
   return prevents_renewal(state, id, static_cast<std::size_t>(count));

@@ -10,10 +10,10 @@
 namespace clusterd {
 namespace {
 
-// Returns the number of nodes in corosync.conf or in the configuration, whichever is larger.
+// Returns the number of voters in corosync.conf or in the configuration, whichever is larger.
 std::uint32_t cluster_size(const StepContext& context) {
   const std::size_t votes = context.view() != nullptr ? context.view()->quorum.votes.size() : 0;
-  return static_cast<std::uint32_t>(std::max(votes, context.state().config.nodes.size()));
+  return static_cast<std::uint32_t>(std::max(votes, declared_voters(context.state())));
 }
 
 // Returns whether a majority of the nodes is synced, and all of them have the entry on disk.

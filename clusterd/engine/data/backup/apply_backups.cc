@@ -194,8 +194,8 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body) {
   const OpId id = body.queued.value_or(entry.id);
   BackupJob& job =
       state.backups.jobs.try_emplace(id, BackupJob{body.task, false, state.time}).first->second;
-  job.run = BackupRun{entry.id, body.on, state.view.members.at(body.on.node).incarnation,
-                      state.time, body.generation};
+  job.run = BackupRun{entry.id, body.on, state.view.member(body.on.node).incarnation, state.time,
+                      body.generation};
   BackupTask& task = job.task;
   if (!body.queued && task.kind != BackupJobKind::restore) {
     open_task(state, task_kind(task), subject_of(state, task), task.vm);

@@ -38,7 +38,7 @@ class BackupPlanner {
  public:
   BackupPlanner(const ClusterState& state, ClusterTime now)
       : state_(state), now_(now), slots_(state) {
-    for (const auto& [node, member] : state.view.members) {
+    for (const auto& [node, member] : state.view.members()) {
       const NodeBoot host{node, member.boot};
       if (can_take_jobs(state, host) && !node_exclusion(state, node, now)) hosts_.push_back(host);
     }

@@ -178,7 +178,7 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
   };
   std::optional<NodeBoot> best;
   std::vector<Notice> reasons;
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.members()) {
     const NodeBoot host{node, member.boot};
     if (const auto reason = check_restore_node(state, id, host, now)) {
       reasons.push_back(notice::restore_node_excluded(node_name(state, node), *reason));

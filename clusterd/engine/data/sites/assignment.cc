@@ -29,7 +29,7 @@ const VmState* declared_member(const ClusterState& state, const VmId& id) {
 std::optional<NodeId> reading_node(const ClusterState& state, const VmState& vm) {
   const PlacementVm checked(state, vm);
   std::optional<std::tuple<std::uint32_t, bool, NodeId>> best;
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.voters) {
     if (member.phase != MemberPhase::synced) continue;
     const Fitness result =
         fitness(checked, {state, node, state.time}, NodePurpose::send, Detail::omit);

@@ -133,7 +133,7 @@ bool awaits_journal(const ClusterState& state, const std::string& plan, const Pl
 
 std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) {
   PlanCounts counts;
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.voters) {
     if (may_receive(state, {node, member.boot})) counts[node] = 0;
   }
   std::map<std::string, NodeId> chosen;

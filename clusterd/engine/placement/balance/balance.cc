@@ -34,7 +34,7 @@ std::optional<MigrateVm> next_balance_migration(const ClusterState& state, Clust
   if (found.migrations.empty()) return std::nullopt;
   const PlannedMigration& migration = found.migrations.front().migration;
   const VmState& vm = state.vms.at(migration.vm);
-  const NodeBoot to{migration.to, state.view.members.at(migration.to).boot};
+  const NodeBoot to{migration.to, state.view.member(migration.to).boot};
   return MigrateVm{migration.vm, vm.generation, vm.holders.begin()->first, to, Cause::balance};
 }
 

@@ -10,7 +10,7 @@ namespace clusterd {
 namespace {
 
 BalanceBlocker node_blocker(const ClusterState& state, ClusterTime now) {
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     const bool ready = member.phase == MemberPhase::synced && member.inventory_done;
     if (!ready) return {notice::balance_node_not_ready(node_name(state, id)), {}};
   }

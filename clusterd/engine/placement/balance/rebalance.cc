@@ -248,7 +248,7 @@ class Balancer {
   void simulate(const VmId& id, NodeId to) {
     VmState& vm = state_.vms.at(id);
     const ObservedState observed = vm.holders.begin()->second;
-    const NodeBoot host{to, state_.view.members.at(to).boot};
+    const NodeBoot host{to, state_.view.member(to).boot};
     vm.holders = {{host, observed}};
     vm.last_host = host;
   }

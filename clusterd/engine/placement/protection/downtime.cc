@@ -61,7 +61,7 @@ Duration drilled_fence(const NodeState& node, const std::vector<std::string>& le
 // Returns how many nodes would share the VMs of `lost`. A spare node takes all of them.
 std::size_t recovery_targets(const ClusterState& state, NodeId lost) {
   std::size_t workers = 0;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     const NodeDeclaration* declared = node_declaration(state, id);
     if (id == lost || declared == nullptr || member.phase != MemberPhase::synced) continue;
     if (state.nodes.at(id).maintenance || declared->role == NodeRole::quorum) continue;

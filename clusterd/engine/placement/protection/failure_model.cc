@@ -54,6 +54,7 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
   reduced_.untrusted_after = state.untrusted_after;
   reduced_.disarm = state.disarm;
   reduced_.config.cluster = state.config.cluster;
+  reduced_.satellites.nodes = state.satellites.nodes;
   for (const auto& [name, declaration] : state.config.nodes) reduced_.config.nodes[name];
   for (const auto& [id, node] : state.nodes) add_node(state, id, failure);
   for (const auto& [host, count] : state.vms.holders()) {
@@ -69,6 +70,7 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
 void FailureModel::add_node(const ClusterState& state, NodeId id, HostFailure failure) {
   const NodeState& known = state.nodes.at(id);
   NodeState& copy = reduced_.nodes[id];
+  copy.name = known.name;
   copy.boot = known.boot;
   copy.dead = known.dead;
   copy.clean_shutdown = known.clean_shutdown;
@@ -101,8 +103,8 @@ void FailureModel::remove_nodes(ClusterState& after, const FlatSet<NodeId>& down
     const auto found = after.nodes.find(id);
     if (found == after.nodes.end()) continue;
     NodeState& node = found->second;
-    after.view.members.erase(id);
-    after.view.daemon_down.erase(id);
+    after.view.remove(id);
+    if (is_satellite(after, id)) after.satellites.nodes.at(id).suspect = true;
     // A drained, empty node that was shut down cleanly is never declared lost (is_fully_drained).
     const bool at_rest = node.clean_shutdown && node.maintenance && !nodes_.at(id).holds_vms;
     if (node.loss || at_rest || node.dead.contains(node.boot)) continue;
@@ -120,6 +122,7 @@ FlatSet<NodeId> FailureModel::quorate_survivors(ClusterState& after,
   std::uint64_t votes = 0;
   std::size_t in_ring = 0;
   for (const auto& [id, node] : nodes_) {
+    if (is_satellite(after, id)) continue;
     if (member_of(after, id) == nullptr && !after.view.daemon_down.contains(id)) continue;
     votes += node.votes.votes;
     ++in_ring;
@@ -127,7 +130,7 @@ FlatSet<NodeId> FailureModel::quorate_survivors(ClusterState& after,
   const bool half = 2 * in_ring >= after.view.votes.size();
   FlatSet<NodeId> quorate;
   for (const auto& [id, node] : nodes_) {
-    if (!node.acts || member_of(after, id) == nullptr) continue;
+    if (!node.acts || !after.view.voters.contains(id)) continue;
     const std::uint32_t device =
         half || !node.votes.device_needs_half ? node.votes.device_votes : 0;
     if (votes + device < node.votes.quorum) {
@@ -194,11 +197,11 @@ FailureOutcome FailureModel::outcome(const FlatSet<NodeId>& down) const {
   remove_nodes(after, down);
   const FlatSet<NodeId> survivors = quorate_survivors(after, outcome);
   if (survivors.empty()) {
-    const bool no_daemon = outcome.without_quorum.empty() && !after.view.daemon_down.empty();
+    const bool no_daemon = outcome.without_quorum.empty() && has_voter_without_daemon(after);
     return halt(no_daemon ? LimitCause::too_few_daemons : LimitCause::too_few_votes);
   }
   for (const NodeId id : survivors) {
-    if (2 * after.view.members.size() < nodes_.at(id).lease_nodes) {
+    if (2 * after.view.voters.size() < nodes_.at(id).lease_nodes) {
       return halt(LimitCause::watchdog_lease);
     }
   }

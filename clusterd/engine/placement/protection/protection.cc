@@ -69,9 +69,9 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
       exposed[id] = blocker->node ? Exposure::unfenceable : Exposure::no_quorum;
     }
   }
-  const auto synced =
-      std::count_if(state.view.members.begin(), state.view.members.end(),
-                    [](const auto& member) { return member.second.phase == MemberPhase::synced; });
+  const auto synced = std::ranges::count_if(state.view.members(), [](const auto& member) {
+    return member.second.phase == MemberPhase::synced;
+  });
   const bool blocked = !quorate || !may_start(state);
   std::map<Exposure, std::size_t> counts{{Exposure::blocked, 0},
                                          {Exposure::alone, 0},

@@ -175,7 +175,7 @@ ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity,
     report.blocking.push_back(std::move(named));
   }
   std::vector<FlatSet<NodeId>> covered;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     if (capacity.required > 0) covered.emplace_back().insert(id);
   }
   for (const DomainReserve& domain : capacity.domains) {

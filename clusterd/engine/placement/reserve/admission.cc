@@ -95,7 +95,7 @@ void differences(const std::string& section, const Table& before, const Table& a
 // has not reported its capacity.
 std::optional<Notice> unknown_capacity(const ClusterState& state, ClusterTime now) {
   const std::uint32_t required = state.config.cluster.reserve_host_failures;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     const bool pending = member.phase == MemberPhase::synced && !member.inventory_done;
     if (pending || member.phase == MemberPhase::joining) {
       return notice::admission_inventory_pending(required, node_name(state, id));

@@ -115,7 +115,7 @@ std::optional<NodeId> rebooted_last_node(const ClusterState& state, const VmStat
 
 // Returns a node that is about to become available and that the start should wait for.
 std::optional<NodeId> awaited_node(const ClusterState& state, const StartDemand& wanted) {
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     const bool home = wanted.stay_on == id;
     if (home && is_joining(state, id, member)) return id;
     if ((home || wanted.cause == Cause::desired) && is_taking_inventory(member)) return id;
@@ -129,7 +129,7 @@ std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, 
                                   std::optional<ClusterTime>& next) {
   const ClusterTime end = vm.eligible_since + kResourceCheckTimeout;
   if (vm.next_cause != Cause::desired || end <= now) return std::nullopt;
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     if (member.phase != MemberPhase::synced || !is_check_pending(vm, id)) continue;
     if (is_quorum_node(state, id)) continue;
     keep_earliest(next, end);
@@ -143,7 +143,7 @@ std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, 
 bool lags_in_readiness(const ClusterState& state, const VmState& vm, NodeId home) {
   const Readiness own = readiness_on(vm, home);
   return own != Readiness::different_storage &&
-         std::ranges::any_of(state.view.members, [&](const auto& member) {
+         std::ranges::any_of(state.view.members(), [&](const auto& member) {
            return member.second.phase == MemberPhase::synced &&
                   !is_quorum_node(state, member.first) && readiness_on(vm, member.first) < own;
          });
@@ -213,7 +213,7 @@ std::set<VmId> add_stopping_demands(const ClusterState& state, std::vector<Start
 
 StartVm start_on(const ClusterState& state, const Placement& placement, NodeId node) {
   return {placement.vm, state.vms.at(placement.vm).generation,
-          NodeBoot{node, state.view.members.at(node).boot}, placement.cause};
+          NodeBoot{node, state.view.member(node).boot}, placement.cause};
 }
 
 // Plans the relocations, and makes room for the VMs that have no node. A start that would have
@@ -249,7 +249,7 @@ void add_relocation_intents(const ClusterState& state, VmPlan& plan) {
     if (chosen == nullptr) continue;
     const Generation generation = state.vms.at(relocation.vm).generation;
     if (relocation.live) {
-      const NodeBoot to{chosen->node, state.view.members.at(chosen->node).boot};
+      const NodeBoot to{chosen->node, state.view.member(chosen->node).boot};
       plan.intents.push_back(MigrateVm{relocation.vm, generation, relocation.from, to,
                                        relocation.cause, relocation.room_for});
     } else if (!starts) {

@@ -182,7 +182,7 @@ std::optional<ClusterState> after_repairs(const ClusterState& state, ClusterTime
     for (const Relocation& relocation : plan.relocations) {
       const auto to = live_target(relocation);
       if (!to) continue;
-      project_migration(copy, relocation.vm, {*to, copy.view.members.at(*to).boot});
+      project_migration(copy, relocation.vm, {*to, copy.view.member(*to).boot});
       moved = true;
     }
     copy.settle();

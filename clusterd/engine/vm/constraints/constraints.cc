@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -46,15 +47,16 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
   if (is_quorum_node(state, id)) {
     return Exclusion{id, ExclusionKind::exclusive, notice::excluded_quorum_node()};
   }
-  const auto member = state.view.members.find(id);
-  if (member == state.view.members.end()) return non_member_exclusion(state, id, node);
-  if (node.dead.count(member->second.boot) != 0) {
+  const Member* member = member_of(state, id);
+  if (member == nullptr) return non_member_exclusion(state, id, node);
+  if (is_suspect(state, id)) return Exclusion{id, ExclusionKind::lost, notice::excluded_suspect()};
+  if (node.dead.count(member->boot) != 0) {
     return Exclusion{id, ExclusionKind::fenced_but_alive, notice::excluded_fenced_but_alive()};
   }
-  if (node.clean_shutdown && node.clean_shutdown->boot == member->second.boot) {
+  if (node.clean_shutdown && node.clean_shutdown->boot == member->boot) {
     return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_shutting_down()};
   }
-  switch (member->second.phase) {
+  switch (member->phase) {
     case MemberPhase::synced:
       break;
     case MemberPhase::joining:
@@ -64,7 +66,7 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
     case MemberPhase::unwritable:
       return Exclusion{id, ExclusionKind::daemon_down, notice::excluded_unwritable()};
   }
-  if (!member->second.inventory_done) {
+  if (!member->inventory_done) {
     return Exclusion{id, ExclusionKind::inventory, notice::excluded_inventory_pending()};
   }
   if (is_undeclared(state, node)) {

@@ -342,7 +342,7 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
 
 std::optional<Notice> disk_copy_blocker(const ClusterState& state, const VmState& vm) {
   std::vector<Notice> reasons;
-  for (const auto& [node, member] : state.view.members) {
+  for (const auto& [node, member] : state.view.members()) {
     if (member.phase != MemberPhase::synced) continue;
     const auto excluded = hard_exclusion(state, vm, node, NodePurpose::send);
     if (!excluded) return std::nullopt;

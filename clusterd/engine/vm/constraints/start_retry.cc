@@ -134,7 +134,7 @@ bool record_start_failure(const ClusterState& state, VmState& vm, const VmOperat
   FailedStart failure;
   failure.error = error;
   failure.message = message_tail(message);
-  failure.incarnation = state.view.members.at(node).incarnation;
+  failure.incarnation = state.view.member(node).incarnation;
   failure.at = state.time;
   failure.count = is(previous, error_class) ? previous->count + (here != nullptr ? 1 : 0) : 1;
   failure.retry_at =

@@ -20,8 +20,8 @@ class HookGuards {
   // Emits Protect for each VM of the state that has no file yet. Call it before the log is flushed
   // to disk: the file is then durable before the entry that declares the VM, so the VM cannot start
   // anywhere until every synced member protects it. The first call examines all VMs, and later
-  // ones only those in `changed`.
-  void protect_new_vms(StepContext& context, const VmScope& changed);
+  // ones only those in `changed`. Returns whether it has emitted any.
+  bool protect_new_vms(StepContext& context, const VmScope& changed);
 
   // Returns every VM that may have run on this node since the daemon started, deleted ones too.
   [[nodiscard]] const std::set<VmId>& ever_protected() const { return ever_protected_; }

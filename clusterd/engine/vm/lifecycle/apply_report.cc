@@ -140,7 +140,7 @@ std::optional<Notice> on(ApplyContext& entry, const GuestRebooted& body) {
 std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
   ClusterState& state = entry.state;
   if (!sending_member(entry)) return notice::sender_not_member();
-  Member& member = state.view.members.at(entry.sender);
+  Member& member = state.view.member(entry.sender);
   if (member.phase != MemberPhase::synced) return notice::sender_not_synced();
   NodeState& node = state.nodes[entry.sender];
   // A node reports the loss of quorum without waiting for libvirt, so the other facts in such an

@@ -27,7 +27,7 @@ std::optional<Notice> check_start(const ApplyContext& entry, const StartVm& body
   if (auto rejection = check_run(entry, body.vm, body.generation)) return rejection;
   if (auto rejection = check_executor(state, body.on)) return rejection;
   const VmState& vm = state.vms.at(body.vm);
-  if (!state.view.members.at(body.on.node).inventory_done) {
+  if (!state.view.member(body.on.node).inventory_done) {
     return notice::inventory_incomplete(node_name(state, body.on.node));
   }
   // The start guard (R5): the VM must not be active, or possibly active, on any other boot.
@@ -126,7 +126,7 @@ VmOperation new_operation(const ApplyContext& entry, VmOpKind kind, const NodeBo
   return {.id = entry.id,
           .kind = kind,
           .executor = executor,
-          .executor_incarnation = state.view.members.at(executor.node).incarnation,
+          .executor_incarnation = state.view.member(executor.node).incarnation,
           .cause = cause,
           .since = state.time,
           .deadline = state.time + timeout};

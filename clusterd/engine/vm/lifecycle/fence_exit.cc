@@ -66,7 +66,7 @@ bool would_start_on(const ClusterState& state, const VmId& id, NodeId from, Node
 // Takes the VM's room on the first node where it would start. Returns false if there is none.
 bool reserve_restart(const ClusterState& state, const VmId& id, NodeId from, Capacity& room,
                      ClusterTime now) {
-  for (const auto& [target, member] : state.view.members) {
+  for (const auto& [target, member] : state.view.members()) {
     if (!would_start_on(state, id, from, target, room, now)) continue;
     room.reserve(state.vms.at(id).size, target);
     return true;
@@ -97,7 +97,7 @@ std::optional<Notice> stuck_start_futility(const ClusterState& state, NodeId id,
   for (const auto& [vm_id, vm] : state.vms.in(VmSet::busy)) {
     const auto& open = vm.operation;
     if (!open || open->executor.node != id || !is_stuck_start(state, *open)) continue;
-    for (const auto& [target, member] : state.view.members) {
+    for (const auto& [target, member] : state.view.members()) {
       if (!would_start_on(state, vm_id, id, target, room, now)) continue;
       if (storage_health(state, vm_id, target) == StorageHealth::sound) return std::nullopt;
       has_target = true;
@@ -156,7 +156,7 @@ bool awaits_first_migration(const ClusterState& state, const VmId& id, NodeId no
   const VmState& vm = state.vms.at(id);
   if (vm.migration.failed != 0 || running_node(state, id) != node || !should_run(vm)) return false;
   return !live_migration_blocker(state, id) &&
-         std::ranges::any_of(state.view.members, [&](const auto& member) {
+         std::ranges::any_of(state.view.members(), [&](const auto& member) {
            return member.first != node &&
                   !check_constraints(state, id, member.first, now, NodePurpose::required_migration);
          });

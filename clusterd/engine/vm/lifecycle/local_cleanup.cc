@@ -21,7 +21,7 @@ void FencedNodeNotifier::reconcile(StepContext& context) {
     const Member* member = member_of(state, entry.first);
     return member == nullptr || !state.nodes.at(entry.first).dead.contains(member->boot);
   });
-  for (const auto& [id, member] : state.view.members) {
+  for (const auto& [id, member] : state.view.members()) {
     const auto& dead = state.nodes.at(id).dead;
     const auto death = dead.find(member.boot);
     if (death == dead.end() || death->second.epoch > state.position.committed) continue;

@@ -131,7 +131,7 @@ bool prevents_start(const NeedProblem& problem) {
 
 // Returns whether a synced member has checked the VM's needs, and has found no such problem.
 bool has_usable_node(const ClusterState& state, const VmState& vm) {
-  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+  return std::ranges::any_of(state.view.members(), [&](const auto& member) {
     if (member.second.phase != MemberPhase::synced || is_check_pending(vm, member.first))
       return false;
     const auto found = vm.readiness.unready.find(member.first);
@@ -264,7 +264,7 @@ void follow_configuration(ClusterState& state, const Configuration& before) {
 }
 
 void expire_readiness(ClusterState& state, const Body& body) {
-  if (std::holds_alternative<InstallView>(body)) {
+  if (may_admit_members(body)) {
     follow_boots(state);
   } else if (std::holds_alternative<ReportStorage>(body) ||
              std::holds_alternative<ReportReadiness>(body)) {

@@ -87,7 +87,7 @@ class ResourceStorage final : public VmStorage {
   RemainingStorage remaining_on(const ClusterState& state,
                                 std::optional<NodeId> only) const override {
     RemainingStorage remaining;
-    for (const auto& [id, member] : state.view.members) {
+    for (const auto& [id, member] : state.view.members()) {
       if ((only && id != *only) || !state.nodes.contains(id)) continue;
       for (const auto& [name, from] : resource_demand(state, id).unused) {
         const HeldResource& held = *held_resource(state, id, name);

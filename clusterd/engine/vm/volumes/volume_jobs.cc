@@ -102,7 +102,7 @@ bool has_storage_problem(const ClusterState& state, const VolumeJob& job, NodeId
 
 // A node whose storage has a problem may hang, and would then hide the result of the others.
 bool has_further_node(const ClusterState& state, const VolumeJob& job) {
-  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+  return std::ranges::any_of(state.view.members(), [&](const auto& member) {
     return may_execute_job(state, job, member.first) &&
            !has_storage_problem(state, job, member.first);
   });
@@ -353,7 +353,7 @@ std::vector<StartVolumeJob> plan_volume_jobs(const ClusterState& state) {
   for (const auto& [id, job] : state.volumes.jobs) {
     if (job.run) continue;
     std::optional<std::tuple<bool, bool, bool, NodeId>> best;
-    for (const auto& [node, member] : state.view.members) {
+    for (const auto& [node, member] : state.view.members()) {
       if (!may_execute_job(state, job, node)) continue;
       // A drained node may be powered off at any time.
       const bool is_unsuited =
@@ -365,7 +365,7 @@ std::vector<StartVolumeJob> plan_volume_jobs(const ClusterState& state) {
     if (!best || std::get<1>(*best)) continue;
     const NodeId node = std::get<NodeId>(*best);
     ++load[node];
-    starts.push_back({id, {node, state.view.members.at(node).boot}});
+    starts.push_back({id, {node, state.view.member(node).boot}});
   }
   return starts;
 }

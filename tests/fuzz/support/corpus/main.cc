@@ -7,6 +7,7 @@
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/adapters/store/format.h"
 #include "clusterd/base/assert.h"
+#include "clusterd/codec/link_frames.h"
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/recording.h"
 #include "clusterd/codec/site_message.h"
@@ -206,6 +207,16 @@ void add_site_messages(const Corpus& corpus) {
   corpus.add("site_message", "offer", encode(message));
 }
 
+void add_link_frames(const Corpus& corpus) {
+  const AttachSatellite request{NodeId(4), MachineId{test::numbered_uuid(4, 4)},
+                                BootId{test::numbered_uuid(2, 4)}, Incarnation(7)};
+  corpus.add("link_frames", "greeting", link::encode_to_relay(link::Greeting{{}, {}, request}));
+  corpus.add("link_frames", "poll", link::encode_to_relay(link::Poll{3, Instant{}}));
+  corpus.add("link_frames", "refusal",
+             link::encode_to_satellite(link::Refusal{notice::watchdog_not_armed("n1")}));
+  corpus.add("link_frames", "progress", link::encode_to_satellite(RelayProgress{}));
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -223,5 +234,6 @@ int main(int argc, char** argv) {
   add_slot(corpus);
   add_deltas(corpus);
   add_site_messages(corpus);
+  add_link_frames(corpus);
   return 0;
 }

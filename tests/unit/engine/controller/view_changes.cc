@@ -61,7 +61,7 @@ TEST_CASE_METHOD(ControllerBench, "controller: a node of another cluster is left
   form({n1, n2, n3});
   wait(5s);
   CHECK(at(n1).local_view().active);
-  CHECK(state().view.members.at(n3).boot == BootId{});
+  CHECK(state().view.voters.at(n3).boot == BootId{});
   wait(600s);
   CHECK(state(n3) == other);
   CHECK_FALSE(at(n3).local_view().active);
@@ -102,7 +102,7 @@ TEST_CASE_METHOD(ControllerBench, "controller: an outdated Hello does not make a
   for (const NodeId id : group) step(id, Delivered{{n3, 1}, {{}, by, {}, stale}});
   const Position before = state(n3).position;
   post(n1, InputsDrained{});
-  REQUIRE(state().view.members.at(n3).phase == MemberPhase::synced);
+  REQUIRE(state().view.voters.at(n3).phase == MemberPhase::synced);
   CHECK(state(n3).position == before);
   CHECK(count<Exit>(n3) == (same_daemon ? 1 : 0));
   if (same_daemon) return;
@@ -132,7 +132,7 @@ TEST_CASE_METHOD(ControllerBench, "controller: a silent member is demoted despit
     for (const NodeId id : group) step(id, Delivered{{n3, 1}, message, Digest(n)});
   }
   wait(3s);
-  CHECK(state().view.members.at(n3).phase == MemberPhase::demoted);
+  CHECK(state().view.voters.at(n3).phase == MemberPhase::demoted);
 }
 
 TEST_CASE_METHOD(ControllerBench,

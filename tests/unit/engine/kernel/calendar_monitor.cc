@@ -56,7 +56,7 @@ TEST_CASE_METHOD(CalendarBench, "calendar: only dates from clocks that were ahea
     return record(copy, EventKind::alarm, std::nullopt, std::nullopt, {}).sequence;
   };
   const auto set_clocks = [&](Duration offset) {
-    for (const auto& [id, member] : state().view.members) {
+    for (const auto& [id, member] : state().view.voters) {
       Message message;
       message.epoch = copy.position.epoch;
       message.incarnation = member.incarnation;

@@ -180,7 +180,7 @@ TEST_CASE("hold: the record that a dropped incoming copy leaves on its target pl
   };
   SECTION("the target had lost the VM earlier") {
     lab.n1_returns();
-    lab.state().view.members.at(n1).phase = MemberPhase::synced;
+    lab.state().view.voters.at(n1).phase = MemberPhase::synced;
     lab.must(InventoryDone{lab.node_state("n1").facts}, n1);
     lab.wait(std::chrono::hours(1));
     migrate_to("n1");

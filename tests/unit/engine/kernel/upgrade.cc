@@ -39,12 +39,12 @@ TEST_CASE(
   cluster.node("n1").node("n2").node("n3").node("n4");
   ClusterState& state = cluster.state();
   state.feature_level = 1;
-  for (auto& [id, member] : state.view.members) member.feature_level = id == NodeId(2) ? 1 : 2;
-  state.view.members.erase(NodeId(4));
+  for (auto& [id, member] : state.view.voters) member.feature_level = id == NodeId(2) ? 1 : 2;
+  state.view.voters.erase(NodeId(4));
   CHECK_FALSE(upgrade_blocker(state, 1));
   CHECK(upgrade_blocker(state, 2) == notice::feature_level_too_low(2, 1, Names{"n2"}, Names{"n4"}));
   cluster.come_back("n4");
-  for (auto& [id, member] : state.view.members) member.feature_level = 2;
+  for (auto& [id, member] : state.view.voters) member.feature_level = 2;
   CHECK(upgrade_blocker(state, 2) == notice::feature_level_too_low(2, 1, Names{}, Names{}));
   state.feature_level = 2;
   CHECK_FALSE(upgrade_blocker(state, 2));

@@ -18,11 +18,11 @@ namespace {
 
 // Applies an entry from the current daemon of a node.
 Applied deliver(ClusterState& state, NodeId from, Body body) {
-  const auto member = state.view.members.find(from);
+  const auto member = state.view.voters.find(from);
   Message message;
   message.epoch = state.position.epoch;
   message.incarnation =
-      member == state.view.members.end() ? Incarnation(99) : member->second.incarnation;
+      member == state.view.voters.end() ? Incarnation(99) : member->second.incarnation;
   message.stamp = state.time + Duration(10);
   message.body = std::move(body);
   return apply(state, {from, message, Digest(1)});
@@ -61,7 +61,7 @@ struct Lab {
   void lose_n1() {
     InstallView view;
     view.epoch = state.position.epoch.next();
-    view.members = state.view.members;
+    view.members = state.view.voters;
     view.members.erase(n1);
     view.votes = state.view.votes;
     view.trusted = true;
@@ -119,7 +119,7 @@ TEST_CASE("apply: an intent from another epoch only advances the position") {
   Lab lab;
   Message message;
   message.epoch = Epoch(lab.state.position.epoch.value + 1);
-  message.incarnation = lab.state.view.members.at(n1).incarnation;
+  message.incarnation = lab.state.view.voters.at(n1).incarnation;
   message.body = start(lab.state, lab.web, n1);
   const LogIndex before = lab.state.position.index;
   CHECK(apply(lab.state, {n1, message, Digest(1)}).rejection);
@@ -212,7 +212,7 @@ TEST_CASE("apply: a fence that timed out never confirms a death") {
 TEST_CASE("apply: a node that rejoins cancels its fence, and a late result confirms nothing") {
   Lab lab("n1");
   lab.set_device_status(Power::on);
-  const FlatMap<NodeId, Member> all = lab.state.view.members;
+  const FlatMap<NodeId, Member> all = lab.state.view.voters;
   lab.lose_n1();
   const OpId op = lab.fence_n1();
   InstallView back;
@@ -231,7 +231,7 @@ TEST_CASE("apply: a node that rejoins cancels its fence, and a late result confi
 
 TEST_CASE("apply: a new boot of the same machine confirms that the old boot is dead") {
   Lab lab("n1");
-  FlatMap<NodeId, Member> members = lab.state.view.members;
+  FlatMap<NodeId, Member> members = lab.state.view.voters;
   members.at(n1).boot.uuid = test::numbered_uuid(9, 9);
   members.at(n1).incarnation = Incarnation(77);
   const NodeBoot old = host_of(lab.state, n1);
@@ -250,7 +250,7 @@ TEST_CASE("apply: a new boot of the same machine confirms that the old boot is d
     REQUIRE_FALSE(deliver(lab.state, n2, view).rejection);
     CHECK(lab.state.nodes.at(n1).dead.empty());
     CHECK(lab.state.vms.at(lab.web).holders.contains(old));
-    CHECK(lab.state.view.members.at(n1).phase == MemberPhase::joining);
+    CHECK(lab.state.view.voters.at(n1).phase == MemberPhase::joining);
   }
 }
 
@@ -261,12 +261,12 @@ TEST_CASE("apply: a boot that rejoins after its confirmed death has no effect on
   lab.state.nodes.at(n1).dead[dead_boot] = {DeathCause::fenced, lab.state.time};
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members = lab.state.view.members;
+  view.members = lab.state.view.voters;
   view.members.at(n1).boot = dead_boot;
   view.votes = lab.state.view.votes;
   view.trusted = true;
   REQUIRE_FALSE(deliver(lab.state, n2, view).rejection);
-  CHECK(lab.state.view.members.at(n1).phase == MemberPhase::joining);
+  CHECK(lab.state.view.voters.at(n1).phase == MemberPhase::joining);
   CHECK_FALSE(lab.state.nodes.at(n1).dead.contains(living.boot));
   CHECK(lab.state.vms.at(lab.web).holders.contains(living));
 }
@@ -293,7 +293,7 @@ TEST_CASE("apply: a node that is in the ring without its daemon is not lost") {
   Lab lab("n1");
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members = lab.state.view.members;
+  view.members = lab.state.view.voters;
   view.members.erase(n1);
   view.daemon_down = {n1};
   view.votes = lab.state.view.votes;
@@ -321,7 +321,7 @@ TEST_CASE("apply: confirm-dead is rejected for a node that is back in the ring w
   lab.lose_n1();
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members = lab.state.view.members;
+  view.members = lab.state.view.voters;
   view.members[n1] = Member{};
   view.votes = lab.state.view.votes;
   view.trusted = true;
@@ -366,7 +366,7 @@ TEST_CASE("apply: a minority view starts VMs only after the other nodes are conf
   lab.state.view.wait_for_all = true;
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members[n1] = lab.state.view.members.at(n1);
+  view.members[n1] = lab.state.view.voters.at(n1);
   view.votes = lab.state.view.votes;
   view.trusted = true;
   const bool wait_for_all = GENERATE(true, false);
@@ -391,7 +391,7 @@ TEST_CASE("apply: a clean shutdown authorizes a minority only until the rejoin t
   REQUIRE_FALSE(deliver(state, n2, Leave{host_of(state, n2).boot}).rejection);
   InstallView view;
   view.epoch = state.position.epoch.next();
-  view.members[n1] = state.view.members.at(n1);
+  view.members[n1] = state.view.voters.at(n1);
   view.votes = state.view.votes;
   view.trusted = true;
   view.wait_for_all = true;
@@ -411,7 +411,7 @@ TEST_CASE("apply: a minority does not act while the absent nodes could form a ma
   REQUIRE_FALSE(deliver(lab.state, n3, Leave{host_of(lab.state, n3).boot}).rejection);
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members[n1] = lab.state.view.members.at(n1);
+  view.members[n1] = lab.state.view.voters.at(n1);
   view.votes = lab.state.view.votes;
   view.trusted = true;
   view.wait_for_all = true;
@@ -428,7 +428,7 @@ TEST_CASE("apply: a majority of votes is not enough without half of the nodes") 
   Lab lab("n1");
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members[n1] = lab.state.view.members.at(n1);
+  view.members[n1] = lab.state.view.voters.at(n1);
   view.votes = lab.state.view.votes;
   view.votes.at(n1) = 3;
   view.trusted = true;
@@ -440,7 +440,7 @@ TEST_CASE("apply: an untrusted state starts no VM until an operator accepts it")
   Lab lab;
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members = lab.state.view.members;
+  view.members = lab.state.view.voters;
   view.votes = lab.state.view.votes;
   view.trusted = false;
   REQUIRE_FALSE(deliver(lab.state, n1, view).rejection);
@@ -484,7 +484,7 @@ TEST_CASE("apply: only the 32 most recent dead boots of a node are kept") {
   for (std::uint64_t n = 1; n <= 40; ++n) {
     InstallView view;
     view.epoch = lab.state.position.epoch.next();
-    view.members = lab.state.view.members;
+    view.members = lab.state.view.voters;
     view.members.at(n1).boot.uuid = test::numbered_uuid(8, n);
     view.votes = lab.state.view.votes;
     view.trusted = true;
@@ -539,7 +539,7 @@ TEST_CASE("apply: an untrusted boot cannot sync, and its entries are rejected") 
   const BootId boot = lab.state.nodes.at(n1).boot;
   InstallView view;
   view.epoch = lab.state.position.epoch.next();
-  view.members = lab.state.view.members;
+  view.members = lab.state.view.voters;
   view.members[n1] =
       Member{boot, Incarnation(77), lab.state.nodes.at(n1).machine, MemberPhase::joining, false};
   view.votes = lab.state.view.votes;
@@ -560,7 +560,7 @@ TEST_CASE("apply: an untrusted boot cannot sync, and its entries are rejected") 
     REQUIRE_FALSE(deliver(lab.state, n2, view).rejection);
     CHECK(deliver(lab.state, n1, Synced{}).rejection == notice::sync_machine_differs);
   }
-  CHECK(lab.state.view.members.at(n1).phase == MemberPhase::joining);
+  CHECK(lab.state.view.voters.at(n1).phase == MemberPhase::joining);
   const NodeCommandEntry command{host_of(lab.state, n3), NodeCommandKind::fence, false, 1};
   CHECK(deliver(lab.state, n1, command).rejection == notice::command_sender_not_synced);
 }

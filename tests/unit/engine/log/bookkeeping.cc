@@ -13,7 +13,7 @@ TEST_CASE("apply: the history drops its oldest events and never reuses a number"
   ClusterState state = ClusterBuilder().node("n1").node("n2").vm("v1").build();
   Message message;
   message.epoch = state.position.epoch;
-  message.incarnation = state.view.members.at(NodeId(1)).incarnation;
+  message.incarnation = state.view.voters.at(NodeId(1)).incarnation;
   message.body = VmCommandEntry{state.vms.begin()->first, VmCommandKind::manage, 1};
   for (std::size_t i = 0; i < kHistoryLimit + 500; ++i) {
     const std::uint64_t next = state.next_event;

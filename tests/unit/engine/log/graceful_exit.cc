@@ -50,7 +50,7 @@ TEST_CASE_METHOD(ExitBench,
     obligations.watchdog_open = true;
   }
   SECTION("the inventory") {
-    cluster.state().view.members.at(n1).inventory_done = false;
+    cluster.state().view.voters.at(n1).inventory_done = false;
   }
   SECTION("a fence, while another watchdog may need the Leave entry") {
     obligations.fencing = true;

@@ -96,7 +96,7 @@ TEST_CASE_METHOD(ViewBench, "view protocol: a brief loss of quorum shows in the 
 
 TEST_CASE_METHOD(ComponentBench, "snapshot sender: a joiner gets one transfer at a time (R12)") {
   SnapshotSender sender;
-  cluster.state().view.members.at(n3).phase = MemberPhase::joining;
+  cluster.state().view.voters.at(n3).phase = MemberPhase::joining;
   sender.reconcile(*this);
   sender.reconcile(*this);
   const std::uint64_t first = only<SnapshotBarrier>().mark;
@@ -113,12 +113,12 @@ TEST_CASE_METHOD(ComponentBench, "snapshot sender: a joiner gets one transfer at
 
 TEST_CASE_METHOD(ComponentBench, "snapshot sender: a transfer that moves is not repeated (R12)") {
   SnapshotSender sender;
-  cluster.state().view.members.at(n2).phase = MemberPhase::joining;
-  cluster.state().view.members.at(n3).phase = MemberPhase::joining;
+  cluster.state().view.voters.at(n2).phase = MemberPhase::joining;
+  cluster.state().view.voters.at(n3).phase = MemberPhase::joining;
   sender.reconcile(*this);
   next_step(20s);
   sender.on_progress(*this);
-  cluster.state().view.members.at(n2).phase = MemberPhase::synced;
+  cluster.state().view.voters.at(n2).phase = MemberPhase::synced;
   next_step(20s);
   sender.reconcile(*this);
   CHECK(all<SnapshotBarrier>().empty());

@@ -310,7 +310,7 @@ TEST_CASE("forecast: a drain restarts the VMs that do not migrate live") {
 TEST_CASE("forecast: an overcommitted node without a daemon is not in degraded mode") {
   WhatIfBench bench = three_plus_one();
   bench.cluster.vm("big", {.on = "n1", .memory = gib(30)});
-  bench.cluster.state().view.members.erase(NodeId(1));
+  bench.cluster.state().view.voters.erase(NodeId(1));
   bench.cluster.state().view.daemon_down.insert(NodeId(1));
   CHECK(bench.down({}).degraded.empty());
 }

@@ -182,7 +182,7 @@ TEST_CASE("offline: a node that is not in the status is new, with a warning") {
   const OfflineState offline = offline_state(files, &saved);
   CHECK(errors(offline).empty());
   CHECK(warnings(offline) == Lines{"nodes.n2"});
-  CHECK(offline.state.view.members.size() == 2);
+  CHECK(offline.state.view.voters.size() == 2);
 }
 
 TEST_CASE("offline: a missing hardware capacity is derived from the capacity for VMs") {

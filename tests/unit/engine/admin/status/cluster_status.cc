@@ -68,7 +68,7 @@ struct StatusBench {
     const NodeReport report = status().nodes.at(0);
     return {report.state, report.reason};
   }
-  [[nodiscard]] Member& member() { return state.view.members.at(NodeId(1)); }
+  [[nodiscard]] Member& member() { return state.view.voters.at(NodeId(1)); }
   [[nodiscard]] ObservedState& observed() { return web.holders.at(cluster.host("n1")); }
   void open(VmOpKind kind, Cause cause) {
     web.operation = VmOperation{.id = {Epoch(3), LogIndex(9)},
@@ -80,7 +80,7 @@ struct StatusBench {
     observed() = ObservedState{};
   }
   void stop_daemon() {
-    state.view.members.erase(NodeId(1));
+    state.view.voters.erase(NodeId(1));
     state.view.daemon_down.insert(NodeId(1));
   }
 };
@@ -162,7 +162,7 @@ TEST_CASE_METHOD(StatusBench, "status: each node state has its reason") {
   SECTION("during and after a clean shutdown") {
     n1.clean_shutdown = CleanShutdown{n1.boot, {}};
     CHECK(node() == Node{offline, node_daemon_stopping()});
-    state.view.members.erase(NodeId(1));
+    state.view.voters.erase(NodeId(1));
     CHECK(node() == Node{offline, node_shut_down_must_rejoin()});
     n1.maintenance = true;
     CHECK(node() == Node{offline, node_shut_down()});
@@ -173,7 +173,7 @@ TEST_CASE_METHOD(StatusBench, "status: each node state has its reason") {
     CHECK(node() == Node{offline, node_daemon_stopped(vms_run_unmonitored())});
   }
   SECTION("without a daemon") {
-    state.view.members.erase(NodeId(1));
+    state.view.voters.erase(NodeId(1));
     CHECK(node() == Node{lost, node_never_seen()});
     stop_daemon();
     CHECK(node() == Node{daemon_down, node_daemon_missing(vms_run_unmonitored())});

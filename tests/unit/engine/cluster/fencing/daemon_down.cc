@@ -34,7 +34,7 @@ struct Lab {
   ClusterState& state() { return cluster.state(); }
   void leave(const std::string& name) {
     const NodeId id = cluster.node_id(name);
-    state().view.members.erase(id);
+    state().view.voters.erase(id);
     state().view.daemon_down.insert(id);
     cluster.node_state(name).daemon_down_since = state().time;
   }

@@ -33,7 +33,7 @@ struct Lab {
   void lose_n1() {
     InstallView next;
     next.epoch = state().position.epoch.next();
-    next.members = state().view.members;
+    next.members = state().view.voters;
     next.members.erase(NodeId(1));
     next.votes = state().view.votes;
     next.trusted = true;
@@ -44,7 +44,7 @@ struct Lab {
   bool accepts(NodeId from, Body body) {
     Message message;
     message.epoch = state().position.epoch;
-    message.incarnation = state().view.members.at(from).incarnation;
+    message.incarnation = state().view.voters.at(from).incarnation;
     message.stamp = state().time;
     message.body = prepare_proposal(state(), std::move(body), state().time);
     return !apply(state(), {from, message, Digest(1)}).rejection;

@@ -179,7 +179,7 @@ TEST_CASE("heartbeat: a problem that affects only heartbeats excludes no node") 
 
 TEST_CASE("heartbeat: a report from a member that is not synced is rejected") {
   Bench bench;
-  bench.state().view.members.at(NodeId(2)).phase = MemberPhase::joining;
+  bench.state().view.voters.at(NodeId(2)).phase = MemberPhase::joining;
   CHECK(bench.see("n2", "n3", Presence::in_ring) == notice::sender_not_synced);
   CHECK(bench.state().nodes.at(NodeId(2)).storages.empty());
 }
@@ -196,7 +196,7 @@ TEST_CASE("heartbeat: a check is pending only if the node writes and a synced me
     bench.state().config.nodes.erase("n3");
   }
   SECTION("the observer is demoted") {
-    bench.state().view.members.begin()->second.phase = MemberPhase::demoted;
+    bench.state().view.voters.begin()->second.phase = MemberPhase::demoted;
   }
   CHECK_FALSE(is_heartbeat_check_pending(bench.state(), lost));
 }

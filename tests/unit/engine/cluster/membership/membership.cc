@@ -274,22 +274,22 @@ TEST_CASE("membership: an InstallView may rely only on Hellos that were delivere
 TEST_CASE("membership: admitting a late member keeps the phases of the others") {
   ClusterState state = test::ClusterBuilder().node("n1").node("n2").node("n3").build();
   const auto submit = [&](NodeId from, Body body) {
-    const Member& sender = state.view.members.at(from);
+    const Member& sender = state.view.voters.at(from);
     Message message{state.position.epoch, sender.incarnation, state.time, std::move(body)};
     return apply(state, {from, std::move(message), Digest(1)}).rejection;
   };
   // The coordinator builds the InstallView before the Synced entry of n2 is applied.
-  state.view.members.at(n2).phase = MemberPhase::joining;
+  state.view.voters.at(n2).phase = MemberPhase::joining;
   InstallView admits;
   admits.epoch = state.position.epoch.next();
-  admits.members = state.view.members;
+  admits.members = state.view.voters;
   admits.votes = state.view.votes;
   admits.admits_late_members = true;
-  state.view.members.at(n3) = Member{};
+  state.view.voters.at(n3) = Member{};
   REQUIRE_FALSE(submit(n2, Synced{}));
   REQUIRE_FALSE(submit(n1, admits));
-  CHECK(state.view.members.at(n2).phase == MemberPhase::synced);
-  CHECK(state.view.members.at(n3).boot == admits.members.at(n3).boot);
+  CHECK(state.view.voters.at(n2).phase == MemberPhase::synced);
+  CHECK(state.view.voters.at(n3).boot == admits.members.at(n3).boot);
   CHECK(state.is_accepted());
 }
 

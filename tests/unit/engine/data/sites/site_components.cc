@@ -120,7 +120,7 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
 }
 
 TEST_CASE_METHOD(TwoSites, "replication executor: a boot takes the role only after an inventory") {
-  south.state().view.members.at(n1).inventory_done = false;
+  south.state().view.voters.at(n1).inventory_done = false;
   CHECK(choose_receiving_nodes(south.state()).at("shop") == n1);  // only its daemon has restarted
   south.must(ChangeReceivingNode{"shop", false}, n1);
   CHECK(choose_receiving_nodes(south.state()).at("shop") == n2);

@@ -51,7 +51,7 @@ void happened(ClusterState& state, EventKind kind, std::optional<Cause> cause = 
 std::optional<Notice> deliver(ClusterState& state, NodeId from, Body body) {
   Message message;
   message.epoch = state.position.epoch;
-  message.incarnation = state.view.members.at(from).incarnation;
+  message.incarnation = state.view.voters.at(from).incarnation;
   message.stamp = state.time;
   message.body = prepare_proposal(state, std::move(body), message.stamp);
   return apply(state, {from, message, Digest(1)}).rejection;
@@ -75,7 +75,7 @@ TEST_CASE("balance: it runs only if it is enabled and the cluster is idle") {
     cluster.node_state("n3").maintenance = true;
   }
   SECTION("a node is joining") {
-    cluster.state().view.members.at(n2).inventory_done = false;
+    cluster.state().view.voters.at(n2).inventory_done = false;
   }
   SECTION("a node is quarantined") {
     const ClusterTime now = cluster.state().time;

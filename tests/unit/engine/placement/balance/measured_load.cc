@@ -127,7 +127,7 @@ TEST_CASE("load: under a constant load, balancing ends without repeating a layou
       if (found.migrations.empty()) break;
       const PlannedMigration& move = found.migrations.front().migration;
       auto& holders = state.vms.at(move.vm).holders;
-      holders = {{{move.to, state.view.members.at(move.to).boot}, holders.begin()->second}};
+      holders = {{{move.to, state.view.voters.at(move.to).boot}, holders.begin()->second}};
     }
   }
 }

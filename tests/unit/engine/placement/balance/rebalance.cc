@@ -117,7 +117,7 @@ TEST_CASE("VMs that cannot be migrated are skipped", "[rebalance]") {
   }
   SECTION("its node is demoted") {
     cluster.declaration("a").policy.placement->prefer.nodes = {{"n2"}};
-    cluster.state().view.members.at(NodeId(1)).phase = MemberPhase::demoted;
+    cluster.state().view.voters.at(NodeId(1)).phase = MemberPhase::demoted;
     CHECK(recommended(cluster).empty());
   }
   SECTION("it is not meant to run") {

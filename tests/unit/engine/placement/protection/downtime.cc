@@ -169,7 +169,7 @@ TEST_CASE("downtime: only usable nodes share the starts, and only a limit queues
     lab.state().config.nodes.erase("n3");
   }
   SECTION("demoted") {
-    lab.state().view.members.at(NodeId(3)).phase = MemberPhase::demoted;
+    lab.state().view.voters.at(NodeId(3)).phase = MemberPhase::demoted;
   }
   CHECK(lab.predicted("web")->started == Duration(1400));
   lab.state().config.cluster.parallel_starts_per_node.reset();

@@ -77,7 +77,7 @@ TEST_CASE("protection: a VM is unprotected if its node has no verified fencing l
 TEST_CASE("protection: a VM is unprotected without another synced member or while disarmed") {
   Lab lab;
   SECTION("the other member has no copy of the state") {
-    lab.state().view.members.at(lab.node_id("n2")).phase = MemberPhase::joining;
+    lab.state().view.voters.at(lab.node_id("n2")).phase = MemberPhase::joining;
     // n1 is still synced and could restart b.
     CHECK(exposed(lab.state()) == 1);
   }

@@ -196,7 +196,7 @@ TEST_CASE("tolerance: the search by groups finds the same number as trying every
       if (prng.chance(100)) bmc.unreachable_from[NodeId(id.value % count + 1)] = "timeout";
       if (prng.chance(300)) cluster.vm_state("vm" + std::to_string(id.value)).holders.clear();
       if (!prng.chance(100)) continue;
-      state.view.members.erase(id);
+      state.view.voters.erase(id);
       state.view.daemon_down.insert(id);
     }
     const FailureModel model(state, state.time);

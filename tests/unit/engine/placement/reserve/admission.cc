@@ -372,10 +372,10 @@ TEST_CASE("admission: a node with unknown capacity causes only a warning") {
   stopped(cluster, "web", 4);
   Notice expected = notice::admission_inventory_pending(1, "n2");
   SECTION("its inventory is pending") {
-    cluster.state().view.members.at(NodeId(2)).inventory_done = false;
+    cluster.state().view.voters.at(NodeId(2)).inventory_done = false;
   }
   SECTION("it is joining") {
-    cluster.state().view.members.at(NodeId(2)).phase = MemberPhase::joining;
+    cluster.state().view.voters.at(NodeId(2)).phase = MemberPhase::joining;
   }
   SECTION("it has reported no memory") {
     cluster.node_state("n2").facts.total = {};

@@ -180,7 +180,7 @@ TEST_CASE("the room that has been made is kept for a while if a node of the plan
   bench.declaration("b").policy.migration = MigrationPolicy::never;
   claim_room(bench.state(), bench.vm_state("big"));
   const bool source = GENERATE(true, false);
-  Member& member = bench.state().view.members.at(bench.node_id(source ? "n1" : "n2"));
+  Member& member = bench.state().view.voters.at(bench.node_id(source ? "n1" : "n2"));
   SECTION("it joins") {
     member.phase = MemberPhase::joining;
   }

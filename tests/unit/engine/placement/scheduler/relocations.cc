@@ -28,7 +28,7 @@ constexpr NodeId n4{4};
 Applied deliver(ClusterState& state, NodeId from, Body body) {
   Message message;
   message.epoch = state.position.epoch;
-  message.incarnation = state.view.members.at(from).incarnation;
+  message.incarnation = state.view.voters.at(from).incarnation;
   message.stamp = state.time + Duration(10);
   message.body = prepare_proposal(state, std::move(body), message.stamp);
   return apply(state, {from, message, Digest(1)});
@@ -69,7 +69,7 @@ struct Migrating {
     state = builder.build();
     web = state.vms.begin()->first;
     const NodeBoot from = vm().holders.begin()->first;
-    const NodeBoot to{n2, state.view.members.at(n2).boot};
+    const NodeBoot to{n2, state.view.voters.at(n2).boot};
     REQUIRE_FALSE(deliver(state, n1, MigrateVm{web, vm().generation, from, to}).rejection);
     op = vm().operation->id;
     REQUIRE_FALSE(deliver(state, n2, AdmitVm{op, web}).rejection);
@@ -86,7 +86,7 @@ struct Migrating {
   void n1_dies() {
     InstallView activate;
     activate.epoch = state.position.epoch.next();
-    activate.members = state.view.members;
+    activate.members = state.view.voters;
     activate.members.erase(n1);
     activate.votes = state.view.votes;
     activate.trusted = true;
@@ -152,7 +152,7 @@ TEST_CASE("migration: the copy is not continued if the source dies, as the disks
 
 TEST_CASE("migration: starts and state reports for a migrating VM are rejected") {
   Migrating lab;
-  const NodeBoot n3_host{n3, lab.state.view.members.at(n3).boot};
+  const NodeBoot n3_host{n3, lab.state.view.voters.at(n3).boot};
   CHECK(deliver(lab.state, n3, StartVm{lab.web, lab.vm().generation, n3_host}).rejection);
   const ReportVm gone{
       lab.web, lab.vm().generation, DomainState::absent, StopCause::none, false, {}, {}, {}};

@@ -36,7 +36,7 @@ struct Cluster : test::ClusterBuilder {
   void pin(const std::string& name) { declaration(name).policy.migration = MigrationPolicy::never; }
 
   std::optional<Notice> deliver(NodeId sender, Body body) {
-    const Message message{state().position.epoch, state().view.members.at(sender).incarnation,
+    const Message message{state().position.epoch, state().view.voters.at(sender).incarnation,
                           state().time, std::move(body)};
     return apply(state(), {sender, message, Digest(1)}).rejection;
   }

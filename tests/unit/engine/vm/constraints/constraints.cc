@@ -47,7 +47,7 @@ TEST_CASE("constraints: a node that has never joined accepts no VM") {
 TEST_CASE("constraints: each node state that accepts no VM has its own reason") {
   ClusterBuilder cluster = pair();
   NodeState& node = cluster.node_state("n1");
-  Member& member = cluster.state().view.members[NodeId(1)];
+  Member& member = cluster.state().view.voters[NodeId(1)];
   SECTION("joining") {
     member.phase = MemberPhase::joining;
     CHECK(exclusion(cluster) == notice::excluded_joining);
@@ -69,12 +69,12 @@ TEST_CASE("constraints: each node state that accepts no VM has its own reason") 
     CHECK(exclusion(cluster) == notice::excluded_not_member);
   }
   SECTION("offline") {
-    cluster.state().view.members.erase(NodeId(1));
+    cluster.state().view.voters.erase(NodeId(1));
     node.clean_shutdown.emplace();
     CHECK(exclusion(cluster) == notice::excluded_offline);
   }
   SECTION("daemon down") {
-    cluster.state().view.members.erase(NodeId(1));
+    cluster.state().view.voters.erase(NodeId(1));
     cluster.state().view.daemon_down.insert(NodeId(1));
     CHECK(exclusion(cluster) == notice::excluded_daemon_down);
   }

@@ -137,7 +137,7 @@ TEST_CASE("failed starts: a change that may help causes an immediate attempt") {
     cluster.must(VmCommandEntry{cluster.web, VmCommandKind::start});
   }
   SECTION("a node has a new daemon") {
-    cluster.state().view.members.at(n3).incarnation = Incarnation(77);
+    cluster.state().view.voters.at(n3).incarnation = Incarnation(77);
   }
   SECTION("the domain XML changes") {
     Configuration next = cluster.state().config;

@@ -41,7 +41,7 @@ struct Lab {
     const VmId id = builder.vm_id(vm);
     Message message;
     message.epoch = state.position.epoch;
-    message.incarnation = state.view.members.at(NodeId(1)).incarnation;
+    message.incarnation = state.view.voters.at(NodeId(1)).incarnation;
     message.stamp = now;
     message.body = StopVm{id, state.vms.at(id).generation, builder.host("n1"), Cause::io_error};
     return apply(state, {NodeId(1), message, Digest(1)}).rejection;

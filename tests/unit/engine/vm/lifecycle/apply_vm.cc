@@ -19,7 +19,7 @@ TEST_CASE("apply: the failure event of a VM that was stopped as unhealthy has th
   ClusterState state = cluster.build();
   Message ended;
   ended.epoch = state.position.epoch;
-  ended.incarnation = state.view.members.at(NodeId(1)).incarnation;
+  ended.incarnation = state.view.voters.at(NodeId(1)).incarnation;
   ended.stamp = state.time;
   ended.body =
       VmOperationResult{stop.id, cluster.vm_id("web"), Outcome::done, DomainState::absent, ""};

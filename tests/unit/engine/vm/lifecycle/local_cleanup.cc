@@ -52,7 +52,7 @@ TEST_CASE_METHOD(CleanupBench,
 
 TEST_CASE_METHOD(ComponentBench, "local cleanup: a dead boot in the view is notified every 5 s") {
   FencedNodeNotifier notifier;
-  cluster.record_death("n3").state().view.members[n3] = Member{cluster.host("n3").boot};
+  cluster.record_death("n3").state().view.voters[n3] = Member{cluster.host("n3").boot};
   for (const Duration elapsed : {0s, 4s, 1s}) {
     next_step(elapsed);
     notifier.reconcile(*this);

@@ -44,7 +44,7 @@ TEST_CASE_METHOD(ReporterBench, "VM reporter: an absence is not reported during 
 
 TEST_CASE_METHOD(ReporterBench,
                  "VM reporter: InventoryDone follows the reports of a listing (R10)") {
-  cluster.state().view.members.at(n1).inventory_done = false;
+  cluster.state().view.voters.at(n1).inventory_done = false;
   domains.on(*this, HypervisorConnection{true});
   domains.reconcile(*this);
   reporter.reconcile(*this);
@@ -93,12 +93,12 @@ TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last c
 }
 
 TEST_CASE_METHOD(ReporterBench, "VM reporter: an unusable libvirt is reported before any listing") {
-  cluster.state().view.members.at(n1).inventory_done = false;
+  cluster.state().view.voters.at(n1).inventory_done = false;
   domains.on(*this, HypervisorConnection{false, "refused"});
   reporter.reconcile(*this);
   cluster.must(only<InventoryDone>(), n1);
   CHECK_FALSE(state().nodes.at(n1).facts.problem.empty());
-  CHECK_FALSE(state().view.members.at(n1).inventory_done);
+  CHECK_FALSE(state().view.voters.at(n1).inventory_done);
   next_step(kProposalTimeout);
   reporter.reconcile(*this);
   CHECK(none<InventoryDone>());

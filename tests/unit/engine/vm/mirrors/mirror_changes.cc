@@ -177,7 +177,7 @@ TEST_CASE_METHOD(MirroredVm, "mirror changes: a move never gives up the current 
     CHECK(finds(notice::config_mirror_move_unsafe));
   }
   SECTION("the daemon of the remaining node has restarted, and has not reported yet") {
-    ++state.view.members.at(first).incarnation.value;
+    ++state.view.voters.at(first).incarnation.value;
     CHECK(finds(notice::config_mirror_move_unsafe));
   }
   SECTION("too few daemons are running to carry out the move") {

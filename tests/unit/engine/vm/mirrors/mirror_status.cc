@@ -124,10 +124,10 @@ TEST_CASE_METHOD(MirrorStatusBench, "mirror status: an old report does not make 
     come_back("n2");
   }
   SECTION("its daemon is down") {
-    state().view.members.erase(n2);
+    state().view.voters.erase(n2);
   }
   SECTION("its daemon has restarted") {
-    state().view.members.at(n2).incarnation = Incarnation(9);
+    state().view.voters.at(n2).incarnation = Incarnation(9);
   }
   SECTION("it does not confirm delivery") {
     local.unconfirmed = {n2};

@@ -340,7 +340,7 @@ TEST_CASE("A secondary connects only after the log has its attachment") {
   REQUIRE(bench.would(n2, MirrorAction::connect, attached));
 
   FakeContext node(bench.state(), {n2, bench.node_state("n2").machine, bench.host("n2").boot,
-                                   bench.state().view.members.at(n2).incarnation});
+                                   bench.state().view.voters.at(n2).incarnation});
   MirrorManager manager;
   manager.reconcile(node);
   manager.on(node, MirrorObserved{"m", node.only<WatchMirror>().serial, attached});
