@@ -153,6 +153,8 @@ static void describe(JsonObject& out, const NodeReport& node) {
   out.component("Node");
   out("name", node.name);
   out("id", node.id.value, "The Corosync node id.");
+  out("kind", node.kind);
+  out("relay", or_null(node.relay), "The voter to which a satellite is attached.");
   out("state", node.state);
   out("reason", node.reason);
   out("role", node.role);
@@ -726,7 +728,8 @@ FailoverReport report_failover(const ClusterState& state, const FailoverRecord& 
                         .ring = record.date(),
                         .coordinator = node_name(state, record.coordinator),
                         .done = record.done,
-                        .phases = phases_of(record)};
+                        .phases = phases_of(record),
+                        .detection = record.detection};
   for (const auto& [node, fenced] : record.fenced) {
     report.lost.push_back(
         {node_name(state, node), since_ring(fenced), value_for_node(record.confirmation, node),
@@ -848,6 +851,8 @@ static void describe(JsonObject& out, const FailoverReport& record) {
   out("lost", record.lost);
   out("vms", record.vms);
   out("phases_ms", record.phases);
+  out("detection_ms", record.detection,
+      "If only satellites were lost, the longest time from their failure to ring_at.");
 }
 
 static void describe(JsonObject& out, const FailoverList& list) {

@@ -62,6 +62,7 @@ struct FailoverReport {
   std::vector<Node> lost;
   std::vector<Vm> vms;
   FailoverPhases phases = phases_of({});
+  std::optional<Duration> detection{};  // see FailoverRecord
 };
 
 struct FailoverList {

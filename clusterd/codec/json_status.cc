@@ -190,6 +190,7 @@ class StatusReader {
         reason && reason->text("code") != notice::node_in_quarantine.name) {
       node.reason = notice::external_message(reason->text("message", limits::kText));
     }
+    node.kind = object.choice<NodeKind>("kind").value_or(NodeKind::voter);
     node.role = object.choice<NodeRole>("role").value_or(NodeRole::worker);
     node.declared = object.boolean("declared", true);
     if (const auto capacity = object.object("capacity")) node.capacity = capacity->resources();

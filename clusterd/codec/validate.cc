@@ -175,6 +175,7 @@ class Validator {
   void rules(const ClusterState& s) {
     level(s.feature_level);
     for (const auto& [id, satellite] : s.satellites.nodes) not_empty(!s.nodes.contains(id), "node");
+    for (const NodeId id : s.satellites.removed) not_empty(!s.nodes.contains(id), "node");
     for (const auto& [id, member] : s.view.satellites) {
       not_empty(!s.satellites.nodes.contains(id) || s.view.voters.contains(id), "satellite");
     }
@@ -228,6 +229,7 @@ class Validator {
   void rules(const DetachSatellite& d) { node(d.node); }
   void rules(const ReportSatellites& r) {
     at_most(r.responding.size() + r.silent.size(), limits::kNodes, "nodes");
+    at_most(r.unlisted.size(), limits::kNodes, "nodes");
   }
   void rules(const Demote& d) { node(d.node); }
   void rules(const StartVm& s) { node(s.on.node); }

@@ -523,10 +523,18 @@ LocalView Controller::local_view() const {
   local.guests = impl_->health.shared_guests();
   local.alarms = impl_->messenger.alarms();
   if (impl_->is_unwritable()) local.alarms.push_back(impl_->store_probe.alarm(*impl_));
+  if (local.active) {
+    for (Notice& alarm : impl_->satellites.alarms(state()))
+      local.alarms.push_back(std::move(alarm));
+  }
+  const bool lacks_relay = local.waiting && *local.waiting == notice::waiting_for_relay;
+  if (lacks_relay) local.alarms.push_back(notice::alarm_satellite_without_relay(*local.waiting));
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;
     for (const GroupMember& member : view->members) local.group.insert(member.node);
   }
+  // A satellite without a relay does not even know its own standing.
+  if (lacks_relay) local.group.clear();
   return local;
 }
 

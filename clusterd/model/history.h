@@ -118,12 +118,16 @@ struct FailoverRecord {
   // When the power pre-check (R18) found a lost node off. This is usually before `ring`.
   FlatMap<NodeId, ClusterTime> found_off;
   std::optional<ClusterTime> wall{};  // what the nodes' clocks showed at `ring`, if that differs
+  // Set if only satellites were lost: the longest time from their failure to `ring`, which is then
+  // the time of the loss. It replaces the detection time of Corosync.
+  std::optional<Duration> detection{};
 
   // Returns the time of `ring` that users see.
   [[nodiscard]] ClusterTime date() const { return wall.value_or(ring); }
 
   CLUSTERD_FIELDS(s.id, s.epoch, s.ring, s.view_installed, s.fenced, s.confirmation, s.vms, s.names,
-                  s.coordinator, s.done, s.cut_off, s.found_off, s.wall);
+                  s.coordinator, s.done, s.cut_off, s.found_off, s.wall, s.detection);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 13 : 14; }
   friend bool operator==(const FailoverRecord&, const FailoverRecord&) = default;
 };
 

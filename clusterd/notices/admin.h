@@ -123,7 +123,8 @@ CLUSTERD_NOTICE(manual_fence_clean_shutdown, (node),
                 "Use --force to power it off anyway");
 CLUSTERD_NOTICE(confirm_dead_accepted, (node),
                 "{node} is confirmed dead. Run `clusterctl status` to follow the recovery");
-CLUSTERD_NOTICE(confirm_dead_in_ring, (node), "{node} is alive: it is in the Corosync membership");
+CLUSTERD_NOTICE(confirm_dead_in_ring, (node),
+                "{node} is alive: it is in the Corosync membership, or responds as a satellite");
 CLUSTERD_NOTICE(confirm_dead_already, (node), "{node} is already confirmed dead");
 CLUSTERD_NOTICE(confirm_dead_not_queried, (node),
                 "The fence device of {node} has not been queried since the node left, and VMs may "

@@ -79,6 +79,11 @@ CLUSTERD_NOTICE(ctl_fence_false_off, (device, node),
 // ---- `clusterctl doctor` ----
 
 CLUSTERD_NOTICE(doctor_corosync_unavailable, (error), "{error}");
+CLUSTERD_NOTICE(doctor_satellite_id_unreadable, (error), "{error}");
+CLUSTERD_NOTICE(doctor_beacon_running, (), "clusterd-beacon is running on this satellite");
+CLUSTERD_NOTICE(doctor_beacon_stopped, (state),
+                "clusterd-beacon is not running ({state}), so this satellite would be fenced when "
+                "its daemon stops. Run `systemctl start clusterd-beacon`");
 CLUSTERD_NOTICE(doctor_minimum_lease, (formula), "Minimum watchdog lease: {formula}");
 CLUSTERD_NOTICE(doctor_hook_installed, (),
                 "The libvirt hook is installed and prevents managed VMs from being started outside "

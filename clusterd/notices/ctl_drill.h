@@ -110,6 +110,7 @@ CLUSTERD_NOTICE(drill_watchdog_did_not_reset, (node, after),
                 "watchdog settings of the firmware");
 CLUSTERD_NOTICE(drill_no_fence_method, (node), "{node} has no fence device and no armed watchdog");
 CLUSTERD_NOTICE(drill_no_watchdog, (), "the node has no armed watchdog");
+CLUSTERD_NOTICE(drill_satellite_has_no_watchdog, (), "a satellite never arms a watchdog");
 CLUSTERD_NOTICE(drill_node_returned, (), "the node is online and no longer drained");
 CLUSTERD_NOTICE(drill_vms_returned, (vms), "{vms} migrated back");
 CLUSTERD_NOTICE(drill_vm_not_returned, (vm, node, cause),

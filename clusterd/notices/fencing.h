@@ -96,8 +96,8 @@ CLUSTERD_NOTICE(fence_off_awaits_other_node, (other),
 // How a death was confirmed.
 CLUSTERD_NOTICE(death_by_fence, (devices, executor), "{devices} reported \"off\" to {executor}");
 CLUSTERD_NOTICE(death_by_precheck, (devices, executor),
-                "{devices} twice reported \"off\" to {executor} before the Corosync membership "
-                "changed, so no fence was needed");
+                "{devices} twice reported \"off\" to {executor} as soon as the node fell silent, "
+                "so no fence was needed");
 CLUSTERD_NOTICE(death_by_status, (devices),
                 "{devices} twice reported \"off\", so no fence was needed");
 CLUSTERD_NOTICE(death_by_watchdog, (wait, members),

@@ -24,5 +24,12 @@ CLUSTERD_NOTICE(alarm_link_control_failed, (error),
 CLUSTERD_NOTICE(alarm_link_unmeasured, (node, port),
                 "The links to {node} cannot be measured, because it does not reply to probes. "
                 "Allow UDP port {port} in the firewalls");
+CLUSTERD_NOTICE(
+    alarm_satellite_probe_unanswered, (node, address, port),
+    "The satellite {node} does not reply to this node's probes at {address}, and could "
+    "be fenced if its other paths fail. Check that link, clusterd-beacon on {node}, and "
+    "that the firewalls allow UDP port {port}");
+CLUSTERD_NOTICE(alarm_satellite_links_failed, (error),
+                "This node cannot maintain its links to satellites or voters: {error}");
 
 }  // namespace clusterd::notice

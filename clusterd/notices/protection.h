@@ -31,6 +31,10 @@ CLUSTERD_NOTICE(limit_watchdog_majority, (down, node),
 CLUSTERD_NOTICE(limit_min_healthy, (down, node),
                 "{down:?without %, }{node} is not fenced because cluster.fencing.min_healthy is "
                 "not met; lower that setting to allow it");
+CLUSTERD_NOTICE(
+    limit_silent_satellites, (down, node),
+    "{down:?without %, }{node} is not fenced, because so many silent satellites suggest "
+    "a network failure; only hosts whose devices report \"off\" are recovered");
 CLUSTERD_NOTICE(limit_fence_rate, (down, node),
                 "{down:?without %, }{node} is not fenced because cluster.fencing.max_per_hour is "
                 "reached; raise that setting to allow it");

@@ -56,11 +56,29 @@ CLUSTERD_NOTICE(exit_history_discarded, (),
 
 // History events, and reasons in the status.
 CLUSTERD_NOTICE(satellite_added, (node), "The satellite {node} was added");
-CLUSTERD_NOTICE(satellite_detached, (node),
-                "The satellite {node} is not attached to any voter; its VMs keep running");
+CLUSTERD_NOTICE(satellite_removed, (node), "The satellite {node} was removed");
+CLUSTERD_NOTICE(
+    satellite_detached, (node),
+    "The satellite {node} is no longer attached to a voter; any VMs on it keep running");
+CLUSTERD_NOTICE(satellite_not_attached_yet, (node),
+                "The satellite {node} responds, but its daemon has not attached to a voter yet");
+CLUSTERD_NOTICE(satellite_never_seen, (),
+                "the satellite has never attached; start clusterd there, or remove it from "
+                "corosync.conf");
+CLUSTERD_NOTICE(satellite_suspect, (),
+                "the satellite has stopped responding, and receives no VMs until it responds");
 CLUSTERD_NOTICE(excluded_suspect, (), "does not respond to the voters");
-CLUSTERD_NOTICE(fence_too_many_satellites_lost, (lost, limit),
-                "{lost} satellites do not respond, which suggests a network failure; fencing "
-                "resumes when at most {limit} remain");
+CLUSTERD_NOTICE(fence_too_many_satellites_lost, (lost, limit, domains),
+                "{lost} satellites{domains:? in %} do not respond, which suggests a network "
+                "failure; fencing resumes when at most {limit} remain");
+
+// Alarms of one daemon.
+CLUSTERD_NOTICE(alarm_satellite_not_added, (node, reason),
+                "This node lists the satellite {node}, which cannot be added: {reason}");
+CLUSTERD_NOTICE(alarm_satellite_listing_differs, (node, addresses, name, listed),
+                "The satellite {node} has the addresses {addresses}, but this node lists it as "
+                "{name} with {listed}. Restore the entry, or remove the node and add it again");
+CLUSTERD_NOTICE(alarm_satellite_without_relay, (reason),
+                "{reason}. Its VMs keep running, but are not restarted if they fail");
 
 }  // namespace clusterd::notice

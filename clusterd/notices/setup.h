@@ -97,6 +97,32 @@ CLUSTERD_NOTICE(setup_secret_exists, (name, node),
                 "The secret {name} has another value on {node}. Use --replace to overwrite it");
 CLUSTERD_NOTICE(setup_nothing_changed, (), "No host was changed");
 
+// ---- Satellites ----
+
+CLUSTERD_NOTICE(setup_satellite_level, (level, needed),
+                "the cluster uses feature level {level}, and satellites need level {needed}");
+CLUSTERD_NOTICE(setup_satellite_needs_authkey, (),
+                "corosync.conf does not authenticate messages with /etc/corosync/authkey");
+CLUSTERD_NOTICE(setup_beacon_missing, (),
+                "the host has no clusterd-beacon. Update the package clusterd there");
+CLUSTERD_NOTICE(setup_node_has_other_kind, (node, kind),
+                "{node} is already a {kind}. To change that, remove the node first");
+CLUSTERD_NOTICE(setup_host_is_satellite, (host),
+                "{host} is set up as a satellite. Add it with --satellite, or delete "
+                "/etc/clusterd/satellite-id there if it belongs to no cluster");
+CLUSTERD_NOTICE(setup_cluster_has_satellites, (host),
+                "{host} belongs to a cluster with satellites, which `cluster setup` cannot "
+                "maintain. Use `clusterctl node add` and `clusterctl node remove`");
+CLUSTERD_NOTICE(setup_remove_needed_voter, (node),
+                "Without {node}, the satellites would have fewer than three voters. Add another "
+                "voter first");
+CLUSTERD_NOTICE(setup_satellite_outdated, (node),
+                "The satellite {node} has another Corosync key than the voters. Run `clusterctl "
+                "node add {node} --satellite` first");
+CLUSTERD_NOTICE(setup_satellite_skipped, (node),
+                "The satellite {node} is confirmed dead, and is skipped. When its host runs again, "
+                "bring it up to date with `clusterctl node add {node} --satellite`");
+
 // ---- Watchdogs (decision 0124) ----
 
 CLUSTERD_NOTICE(setup_watchdog_missing, (node),
@@ -141,6 +167,10 @@ CLUSTERD_NOTICE(setup_step_migration, (node),
 CLUSTERD_NOTICE(setup_step_watchdog, (node, device),
                 "{node}: enter {device} in clusterd.yaml, and restart clusterd if it is running");
 CLUSTERD_NOTICE(setup_step_quorum_node, (node), "{node}: configure clusterd without libvirt");
+CLUSTERD_NOTICE(setup_step_satellite, (node), "{node}: disable Corosync, and store the node id");
+CLUSTERD_NOTICE(setup_step_beacon, (node), "{node}: start clusterd-beacon");
+CLUSTERD_NOTICE(setup_step_discard_keys, (node),
+                "{node}: delete the keys of an interrupted replacement");
 CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
 CLUSTERD_NOTICE(setup_step_start, (node, service), "{node}: enable and start {service}");
 CLUSTERD_NOTICE(setup_step_init, (node, cluster), "{node}: initialize cluster {cluster}");

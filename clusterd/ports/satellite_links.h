@@ -20,8 +20,9 @@ using LinkFrame = std::shared_ptr<const std::string>;
 class LinkListener {
  public:
   virtual ~LinkListener() = default;
-  // A voter learns of a new link from its first frame.
-  virtual void on_frame(LinkId link, std::string_view bytes) = 0;
+  // A voter learns of a new link from its first frame. `peer` is the node that has the address of
+  // the other end.
+  virtual void on_frame(LinkId link, NodeId peer, std::string_view bytes) = 0;
   // The peer has closed the link, or it has failed. This does not follow SatelliteLinks::close().
   virtual void on_closed(LinkId link) = 0;
 };

@@ -130,7 +130,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void on_message(GroupMember sender, std::string_view bytes) override;
   void on_lost(const std::string& reason) override;
   void on_writable() override;
-  void on_frame(LinkId link, std::string_view bytes) override;
+  void on_frame(LinkId link, NodeId peer, std::string_view bytes) override;
   void on_closed(LinkId link) override;
   void post(Event event) override;
 
@@ -155,6 +155,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   };
   struct FrameReceived {
     LinkId link;
+    NodeId peer;
     std::string bytes;
   };
   struct LinkClosed {

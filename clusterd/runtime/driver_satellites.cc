@@ -29,8 +29,8 @@ void Driver::open_links(SatelliteLinks& links, bool unwritable) {
                  });
 }
 
-void Driver::on_frame(LinkId link, std::string_view bytes) {
-  group_inputs_.push(FrameReceived{link, std::string(bytes)});
+void Driver::on_frame(LinkId link, NodeId peer, std::string_view bytes) {
+  group_inputs_.push(FrameReceived{link, peer, std::string(bytes)});
 }
 
 void Driver::on_closed(LinkId link) {
@@ -38,7 +38,7 @@ void Driver::on_closed(LinkId link) {
 }
 
 void Driver::handle(FrameReceived& frame) {
-  if (relay_) relay_->on_frame(frame.link, frame.bytes, now_);
+  if (relay_) relay_->on_frame(frame.link, frame.peer, frame.bytes, now_);
   if (uplink_) uplink_->on_frame(frame.link, frame.bytes, now_);
 }
 

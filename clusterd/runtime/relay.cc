@@ -32,11 +32,12 @@ std::optional<Notice> greeting_problem(const ClusterState& state, const link::Gr
 
 // ---- Inputs ----
 
-void Relay::on_frame(LinkId id, std::string_view bytes, Instant now) {
+void Relay::on_frame(LinkId id, NodeId peer, std::string_view bytes, Instant now) {
   const auto [found, is_new] = links_.try_emplace(id);
   Link& link = found->second;
   if (is_new) {
     link.id = id;
+    link.peer = peer;
     link.deadline = now + kMaxLag;
   }
   if (link.closed) return;
@@ -53,8 +54,10 @@ void Relay::on_frame(LinkId id, std::string_view bytes, Instant now) {
 }
 
 void Relay::receive(Link& link, link::Greeting greeting, Instant) {
-  const bool changes_node = link.node() != NodeId{} && link.node() != greeting.attach.node;
-  if (!std::holds_alternative<AwaitsGreeting>(link.phase) || changes_node) {
+  if (greeting.attach.node != link.peer) {
+    return reject(link, notice::satellite_sent_invalid("the greeting of another node"));
+  }
+  if (!std::holds_alternative<AwaitsGreeting>(link.phase)) {
     return reject(link, notice::satellite_sent_invalid("a repeated greeting"));
   }
   link.greeting = std::move(greeting);
@@ -288,13 +291,13 @@ void Relay::refuse(Link& link, const Notice& reason) {
 }
 
 void Relay::reject(Link& link, const Notice& problem) {
-  hooks_.count_rejected(link.node());
+  hooks_.count_rejected(link.peer);
   close(link, problem);
 }
 
 void Relay::close(Link& link, const Notice& reason) {
   const Notice closed =
-      notice::satellite_link_closed(node_name(controller_.state(), link.node()), reason);
+      notice::satellite_link_closed(node_name(controller_.state(), link.peer), reason);
   hooks_.log(closed);
   refuse(link, closed);
 }

@@ -50,7 +50,7 @@ class Relay {
   Relay(const Controller& controller, SatelliteLinks& links, Hooks hooks)
       : controller_(controller), port_(links), hooks_(std::move(hooks)) {}
 
-  void on_frame(LinkId id, std::string_view bytes, Instant now);
+  void on_frame(LinkId id, NodeId peer, std::string_view bytes, Instant now);
   void on_closed(LinkId id) { links_.erase(id); }
   // Call this for each message of the group, before the controller receives it.
   void on_delivered(NodeId sender, const Message& message, std::string_view bytes);
@@ -85,6 +85,7 @@ class Relay {
 
   struct Link {
     LinkId id;
+    NodeId peer;
     std::variant<AwaitsGreeting, Attaching, Excluded, AwaitsState, Following> phase;
     link::Greeting greeting;
     AttachmentId attachment;                             // zero before the phase Excluded

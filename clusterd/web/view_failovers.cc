@@ -161,7 +161,8 @@ Json failovers_view(const Json& failovers, const std::string& now) {
   Json views = Json::array();
   for (auto record = records.rbegin(); record != records.rend(); ++record) {
     if (views.size() == kMaxShownFailovers) break;
-    views.push_back(failover_view(*record, time, ms_of(failovers, "detection_ms")));
+    const auto own = ms_of(*record, "detection_ms");
+    views.push_back(failover_view(*record, time, own ? own : ms_of(failovers, "detection_ms")));
   }
   return views;
 }

@@ -132,6 +132,20 @@ groups:
           summary: "Node {{ $labels.node }} has another name in corosync.conf"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdnoderenamed
 
+      - alert: ClusterdSatelliteListInvalid
+        expr: clusterd:alarm{runbook="SatelliteListInvalid"}
+        for: 10m
+        annotations:
+          summary: "The entry of the satellite {{ $labels.node }} in corosync.conf on {{ $labels.instance }} has no effect"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdsatellitelistinvalid
+
+      - alert: ClusterdSatelliteWithoutRelay
+        expr: clusterd:alarm{runbook="SatelliteWithoutRelay"}
+        for: 2m
+        annotations:
+          summary: "The satellite {{ $labels.instance }} is not attached to any voter"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdsatellitewithoutrelay
+
       - alert: ClusterdClocksDiffer
         expr: clusterd:alarm{runbook="ClocksDiffer"}
         for: 5m

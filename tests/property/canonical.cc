@@ -156,6 +156,7 @@ TEST_CASE("canonical property: states survive a round trip, and damage is detect
         state.satellites.nodes[id];
       }
       for (const auto& [id, satellite] : state.satellites.nodes) state.nodes[id];
+      for (const NodeId id : state.satellites.removed) state.nodes[id];
     }
     const std::string bytes = encode_state(state);
     const auto decoded = decode_state(bytes);

@@ -259,7 +259,7 @@ std::string Player::check_vm(const Words& condition) const {
 }
 
 // n1 on | off | active | waiting PATTERN | state lost | reason PATTERN | runs undeclared vm9 |
-// quorate | relay n2 | suspect
+// quorate | relay n2 | suspect | satellite | alarm PATTERN
 std::string Player::check_node(const Words& condition) const {
   const sim::SimNode& at = node(condition[0]);
   const std::string& what = word(condition, 1);
@@ -276,9 +276,14 @@ std::string Player::check_node(const Words& condition) const {
     const Pattern pattern(condition, 2);
     return at.running() ? check_notice(pattern, at.local().waiting) : "it has no daemon";
   }
-  if (what == "relay" || what == "suspect") {
+  if (what == "alarm") {
+    const Pattern pattern(condition, 2);
+    return at.running() ? check_notices(pattern, at.local().alarms) : "it has no daemon";
+  }
+  if (what == "relay" || what == "suspect" || what == "satellite") {
     if (cluster().authority() == nullptr) return "no voter is active in a committed view";
     const ClusterState& state = cluster().authority()->state();
+    if (what == "satellite") return is_satellite(state, at.id()) ? "" : "it is not";
     if (what == "suspect") return is_suspect(state, at.id()) ? "" : "it is not";
     const Attachment* attachment = current_attachment(state, at.id());
     const std::string relay = attachment == nullptr ? "none" : sim::name_of(attachment->relay);

@@ -147,6 +147,13 @@ void Player::add_network() {
     cluster().links().set_blocked(node(word(w, 1)).id(), node(word(w, 2)).id(),
                                   either(word(w, 3), "begins", "ends"));
   };
+  commands_["satellite-list"] = [this](const Words& w) {
+    const bool listed = either(word(w, 1), "add", "remove");
+    const NodeId satellite = node(word(w, 2)).id();
+    for (std::size_t i = 3; i == 3 || i < w.size(); ++i) {
+      cluster().links().set_listed(node(word(w, i)).id(), satellite, listed);
+    }
+  };
   commands_["delay-links"] = [this](const Words& w) {
     cluster().links().set_delay(node(word(w, 1)).id(), span(word(w, 2)));
   };

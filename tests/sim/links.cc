@@ -22,7 +22,7 @@ void SimLinks::attach(NodeId node, LinkListener& listener, std::function<void(Ev
   port.listener = &listener;
   port.post = std::move(post);
   port.wake = std::move(wake);
-  if (!listed_.empty() && !network_.is_satellite(node)) port.post(SatellitesListed{listed_});
+  if (!listed_.empty() && !network_.is_satellite(node)) port.post(list_of(node));
 }
 
 void SimLinks::detach(NodeId node, bool closes) {
@@ -55,8 +55,23 @@ SimLinks::Port* SimLinks::daemon_of(NodeId node) {
 void SimLinks::list(NodeId satellite) {
   listed_[satellite] = {name_of(satellite), {"192.0.2." + std::to_string(satellite.value)}};
   for (const auto& [node, port] : ports_) {
-    if (!network_.is_satellite(node)) port->post(SatellitesListed{listed_});
+    if (!network_.is_satellite(node)) port->post(list_of(node));
   }
+}
+
+void SimLinks::set_listed(NodeId voter, NodeId satellite, bool listed) {
+  unlisted_[voter].erase(satellite);
+  if (!listed) unlisted_[voter].insert(satellite);
+  const auto port = ports_.find(voter);
+  if (port != ports_.end() && port->second->post) port->second->post(list_of(voter));
+}
+
+SatellitesListed SimLinks::list_of(NodeId voter) const {
+  SatellitesListed event{listed_};
+  if (const auto missing = unlisted_.find(voter); missing != unlisted_.end()) {
+    for (const NodeId id : missing->second) event.satellites.erase(id);
+  }
+  return event;
 }
 
 // ---- links -------------------------------------------------------------------------------------
@@ -126,7 +141,7 @@ void SimLinks::deliver_from(LinkId id, Link& link, std::size_t side) {
     } else {
       link.is_accepted = true;
       receiver->received_at = env_.queue.now();
-      receiver->listener->on_frame(id, *frame);
+      receiver->listener->on_frame(id, from.node, *frame);
       receiver->wake();
     }
   }

@@ -37,6 +37,8 @@ class SimLinks {
   // ---- the operator ----
   // Adds the satellite to the list on every voter.
   void list(NodeId satellite);
+  // Removes a satellite from the list of one voter, or restores it there.
+  void set_listed(NodeId voter, NodeId satellite, bool listed);
 
   // ---- faults ----
   // Must be called after a change of the hosts that can communicate.
@@ -97,6 +99,7 @@ class SimLinks {
     std::map<NodeId, SimTime> cut_at;        // of satellites that still count as responding
   };
 
+  [[nodiscard]] SatellitesListed list_of(NodeId voter) const;
   [[nodiscard]] bool can_reach(NodeId one, NodeId other) const;
   [[nodiscard]] Port* daemon_of(NodeId node);
   LinkId connect(Port& port);
@@ -112,6 +115,7 @@ class SimLinks {
   std::map<LinkId, Link> links_;
   std::uint64_t last_link_ = 0;
   SatelliteList listed_;
+  std::map<NodeId, std::set<NodeId>> unlisted_;  // by voter
   std::set<std::pair<NodeId, NodeId>> blocked_;
   std::map<NodeId, SimTime> delays_;
   std::map<NodeId, SimTime> byte_times_;

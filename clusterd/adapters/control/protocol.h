@@ -29,7 +29,7 @@ inline constexpr const char* kPublicSocket = "/control.sock";
 inline constexpr const char* kAdminSocket = "/control-admin.sock";
 
 inline constexpr std::uint32_t kMagic = 0x31444c43;  // "CLD1" on the wire
-inline constexpr std::uint32_t kVersion = 2;
+inline constexpr std::uint32_t kVersion = 3;
 inline constexpr std::size_t kHeaderSize = 12;
 // The largest message body in bytes: the largest configuration and the fields around it.
 inline constexpr std::size_t kMaxBody = limits::kDeclarations + 1024 * 1024;

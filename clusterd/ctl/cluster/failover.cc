@@ -111,13 +111,14 @@ std::string format_failover_details(const FailoverReport& record, const Failover
 int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   const ControlReply reply = send_request(options, GetFailovers{id});
   if (reply.code != ReplyCode::done) return finish(options, reply);
-  const auto [failovers, detection] = read_report<FailoverList>(Json::parse(reply.payload));
+  const auto [failovers, ring_detection] = read_report<FailoverList>(Json::parse(reply.payload));
   if (failovers.empty()) return reject(options, notice::ctl_failover_not_recorded(id));
   if (options.json) {
     print_text(reply.payload + "\n");
     return 0;
   }
   const FailoverReport& record = failovers.at(0);
+  const Duration detection = record.detection.value_or(ring_detection);
   const ControlReply stored = send_request(options, GetConfiguration{});
   if (stored.code != ReplyCode::done) return finish(options, stored);
   const Json config = Json::parse(stored.payload);

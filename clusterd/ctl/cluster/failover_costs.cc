@@ -39,7 +39,9 @@ std::vector<FailoverCosts::Phase> phase_durations(const FailoverReport& record,
                                                   Duration detection) {
   std::vector<FailoverCosts::Phase> phases;
   if (detection > Duration(0)) {
-    phases.push_back({"failure detection (at most)", "`token` in corosync.conf", detection});
+    const char* cause =
+        record.detection ? "the probes and the fence device" : "`token` in corosync.conf";
+    phases.push_back({"failure detection (at most)", cause, detection});
   }
   Duration previous{0};
   for (const PhaseLabel& label : kPhaseLabels) {
@@ -112,9 +114,11 @@ std::vector<FailoverCosts::Alternative> estimate_alternatives(const FailoverRepo
   const auto without_delay = [&](const FailoverReport::Node& lost, Duration) {
     return configured_fence_delay(config, lost.node);
   };
-  add("an effective Corosync `token` of 1 s, the shortest safe value", detection - kMinDetection);
-  add("power loss confirmed before the ring changed (requires a host that cannot suspend)",
-      *fenced - estimate_fencing_end(record, with_precheck));
+  if (!record.detection) {
+    add("an effective Corosync `token` of 1 s, the shortest safe value", detection - kMinDetection);
+    add("power loss confirmed before the ring changed (requires a host that cannot suspend)",
+        *fenced - estimate_fencing_end(record, with_precheck));
+  }
   add("fence devices without `power_wait` and `delay`",
       *fenced - estimate_fencing_end(record, without_delay));
   add("all VMs started in parallel (`parallel_starts_per_node`, `start_after`)",

@@ -112,6 +112,12 @@ std::string format_node_conditions(const StatusReport& status) {
 
 std::string format_nodes(const StatusReport& status, bool with_cpu) {
   std::vector<std::string> header{"NODE", "STATE", "ROLE", "VMS", "MEMORY", "FENCING"};
+  const bool with_kind =
+      std::ranges::count(status.nodes, NodeKind::satellite, &NodeReport::kind) != 0;
+  if (with_kind) {
+    header.emplace_back("KIND");
+    header.emplace_back("RELAY");
+  }
   if (with_cpu) header.emplace_back("CPU POOL");
   header.emplace_back("REASON");
   Table table(header);
@@ -123,6 +129,10 @@ std::string format_nodes(const StatusReport& status, bool with_cpu) {
     std::vector<std::string> row{
         node.name, text_of(node.state),       text_of(node.role), std::to_string(node.vms),
         memory,    format_fence_methods(node)};
+    if (with_kind) {
+      row.push_back(text_of(node.kind));
+      row.push_back(or_dash(node.relay));
+    }
     if (with_cpu) row.push_back(or_dash(node.cpu_pool.empty() ? node.cpu_model : node.cpu_pool));
     row.push_back(render(node.reason));
     table.add(std::move(row));

@@ -8,6 +8,22 @@
 #include "clusterd/engine/kernel/calendar.h"
 
 namespace clusterd {
+namespace {
+
+// Returns FailoverRecord::detection.
+std::optional<Duration> satellite_detection(const ClusterState& state,
+                                            const FailoverRecord& failover) {
+  Duration longest{0};
+  for (const auto& [id, fenced] : failover.fenced) {
+    const auto satellite = state.satellites.nodes.find(id);
+    if (satellite == state.satellites.nodes.end()) return std::nullopt;
+    if (!satellite->second.suspect) continue;  // only its daemon is down
+    longest = std::max(longest, failover.ring - satellite->second.suspect_since);
+  }
+  return longest + kSuspicionDelay + kSatelliteProbeInterval;
+}
+
+}  // namespace
 
 void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime ring,
                    NodeId planner) {
@@ -32,6 +48,7 @@ void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime
     }
   }
   if (failover.vms.empty()) return;
+  failover.detection = satellite_detection(state, failover);
   for (const auto& [id, when] : failover.fenced) state.nodes.at(id).loss->failover = failover.id;
   for (const auto& [vm_id, recovery] : failover.vms) state.vms.at(vm_id).failover = failover.id;
   state.failovers.emplace(failover.id, std::move(failover));

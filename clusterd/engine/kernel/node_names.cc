@@ -51,7 +51,8 @@ void assign_names(ClusterState& state) {
   std::set<std::string> kept;
   for (const auto& [id, node] : state.nodes) {
     const bool keeps = !node.listed_name.empty() && state.config.nodes.contains(node.name);
-    if ((keeps && state.view.votes.contains(id)) || is_satellite(state, id)) kept.insert(node.name);
+    const bool is_reserved = is_satellite(state, id) || state.satellites.removed.contains(id);
+    if ((keeps && state.view.votes.contains(id)) || is_reserved) kept.insert(node.name);
   }
   for (auto& [id, node] : state.nodes) {
     if (node.listed_name.empty() || state.config.nodes.contains(node.name)) continue;

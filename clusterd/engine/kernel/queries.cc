@@ -1,5 +1,6 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/requests.h"
@@ -18,6 +19,9 @@ std::size_t declared_voters(const ClusterState& state) {
   std::size_t voters = state.config.nodes.size();
   for (const auto& [id, satellite] : state.satellites.nodes) {
     if (node_declaration(state, id) != nullptr) --voters;
+  }
+  for (const NodeId removed : state.satellites.removed) {
+    if (node_declaration(state, removed) != nullptr) --voters;
   }
   return voters;
 }
@@ -341,6 +345,7 @@ std::set<std::string> missing_daemons(const ClusterState& state) {
   std::set<std::string> names;
   for (const auto& [name, node] : state.config.nodes) names.insert(name);
   for (const auto& [id, satellite] : state.satellites.nodes) names.erase(node_name(state, id));
+  for (const NodeId id : state.satellites.removed) names.erase(node_name(state, id));
   for (const auto& [id, votes] : state.view.votes) names.insert(node_name(state, id));
   for (const auto& [id, member] : state.view.voters) {
     if (member.phase == MemberPhase::synced) names.erase(node_name(state, id));
@@ -456,16 +461,23 @@ Duration fence_delay(const ClusterState& state, NodeId target) {
 std::optional<Notice> satellite_loss_blocker(const ClusterState& state) {
   const auto& satellites = state.satellites.nodes;
   const std::size_t limit = std::max<std::size_t>(3, satellites.size() / 10);
-  std::size_t lost = 0;
+  std::vector<NodeId> lost;
   for (const auto& [id, satellite] : satellites) {
     if (!satellite.suspect) continue;
     // The silence of the others has an explanation.
     const NodeState& node = state.nodes.at(id);
     const bool stopped = node.clean_shutdown || (node.loss && node.loss->shut_down_cleanly);
-    if (node.boot != BootId{} && !node.dead.contains(node.boot) && !stopped) ++lost;
+    if (node.boot != BootId{} && !node.dead.contains(node.boot) && !stopped) lost.push_back(id);
   }
-  if (lost <= limit) return std::nullopt;
-  return notice::fence_too_many_satellites_lost(lost, limit);
+  if (lost.size() <= limit) return std::nullopt;
+  std::set<std::string> domains;
+  for (const std::string& label : state.config.cluster.reserve_failure_domains) {
+    for (const NodeId id : lost) {
+      const std::string* const value = label_value(node_declaration(state, id), label);
+      if (value != nullptr) domains.insert(label + "=" + *value);
+    }
+  }
+  return notice::fence_too_many_satellites_lost(lost.size(), limit, domains);
 }
 
 std::optional<Notice> fence_blocker(const ClusterState& state, ClusterTime now) {

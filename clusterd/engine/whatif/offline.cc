@@ -164,7 +164,11 @@ class Offline {
     node.machine = MachineId{uuid_of("machine", name)};
     node.boot = BootId{uuid_of("boot", name)};
     node.facts.total = saved == nullptr ? Resources{} : capacity_of(name, *saved);
-    state.view.votes[id] = 1;
+    if (saved != nullptr && saved->kind == NodeKind::satellite) {
+      state.satellites.nodes[id] = {};
+    } else {
+      state.view.votes[id] = 1;
+    }
     place_node(id, node, saved);
     if (saved_ != nullptr && saved == nullptr) {
       add_finding(Severity::warning, "nodes." + name, notice::plan_node_not_in_status());
@@ -172,7 +176,7 @@ class Offline {
     const auto declared = state.config.nodes.find(name);
     if (declared == state.config.nodes.end()) return;
     const bool takes_vms =
-        state.view.voters.contains(id) && declared->second.role != NodeRole::quorum;
+        state.view.find(id) != nullptr && declared->second.role != NodeRole::quorum;
     if (takes_vms && !declared->second.capacity && node.facts.total.memory == 0) {
       add_finding(Severity::error, "nodes." + name, notice::plan_capacity_unknown());
     }
@@ -207,7 +211,8 @@ class Offline {
       node.dead[node.boot].detail = notice::death_assumed();
     } else {
       const MemberPhase phase = state == joining ? MemberPhase::joining : MemberPhase::synced;
-      view.voters[id] = {node.boot, Incarnation(1), node.machine, phase, state != joining};
+      auto& members = view.votes.contains(id) ? view.voters : view.satellites;
+      members[id] = {node.boot, Incarnation(1), node.machine, phase, state != joining};
       node.maintenance = state == maintenance;
       if (state == fenced_but_alive || state == replaced) {
         node.dead[node.boot].detail = notice::death_assumed();
@@ -229,16 +234,17 @@ class Offline {
   // assumes the settings that `clusterctl doctor` recommends.
   void add_votes(QuorumDevice device) {
     ClusterState& state = out_.state;
-    const auto count = static_cast<std::uint32_t>(state.nodes.size());
+    const auto count = static_cast<std::uint32_t>(state.view.votes.size());
     out_.votes_assumed = device != QuorumDevice::none || saved_ == nullptr ||
-                         saved_->nodes.size() != count ||
+                         saved_->nodes.size() != state.nodes.size() ||
                          std::all_of(saved_->nodes.begin(), saved_->nodes.end(),
                                      [](const NodeReport& node) { return node.votes.quorum == 0; });
     if (!out_.votes_assumed) {
       state.view.wait_for_all = saved_->wait_for_all;
       for (auto& [id, node] : state.nodes) {
         node.facts.votes = saved_node(node.name)->votes;
-        if (node.facts.votes.quorum != 0) state.view.votes[id] = node.facts.votes.votes;
+        if (node.facts.votes.quorum == 0 || !state.view.votes.contains(id)) continue;
+        state.view.votes[id] = node.facts.votes.votes;
       }
       return;
     }
@@ -270,7 +276,7 @@ class Offline {
         WatchdogStatus& status = state.nodes.at(id).watchdog.emplace();
         status.boot = state.nodes.at(id).boot;
         status.armed = true;
-        status.nodes = static_cast<std::uint32_t>(state.nodes.size());
+        status.nodes = static_cast<std::uint32_t>(state.view.votes.size());
       } else if (declaration.fencing.empty() && (out_.fencing_assumed || saved != nullptr)) {
         declaration.fencing = {{"assumed-" + name}};
         state.config.fence_devices["assumed-" + name].survives_host =

@@ -16,6 +16,10 @@ std::string_view name_of(NodeStatus status) {
                               "dead", "fenced_but_alive", "replaced", "offline", "unknown"});
 }
 
+std::string_view name_of(NodeKind kind) {
+  return select_name(kind, {"voter", "satellite"});
+}
+
 std::string_view name_of(VmStatus status) {
   return select_name(
       status, {"running", "starting", "stopping", "migrating", "stopped", "pending", "paused",

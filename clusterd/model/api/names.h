@@ -27,6 +27,7 @@ namespace clusterd {
 [[nodiscard]] std::string_view name_of(EventKind kind);
 [[nodiscard]] std::string_view name_of(DesiredState state);
 [[nodiscard]] std::string_view name_of(NodeRole role);
+[[nodiscard]] std::string_view name_of(NodeKind kind);
 [[nodiscard]] inline std::string_view name_of(CheckCause cause) {
   return yaml_value(cause);
 }

@@ -18,9 +18,10 @@ enum class LimitCause : std::uint8_t {
   max_fences_per_hour,  // fencing.max_per_hour blocks the fence (S6)
   disarmed,             // automatic action is suspended (R28)
   search_limit,         // there were too many sets of nodes to evaluate
+  silent_satellites,    // so many satellites are silent that no node is fenced (R41)
 };
 constexpr LimitCause enum_last(LimitCause) {
-  return LimitCause::search_limit;
+  return LimitCause::silent_satellites;
 }
 
 // The stable names of a cause in JSON and metrics (docs/reference/api.md).
@@ -49,6 +50,8 @@ struct LimitNames {
       return {"fencing", "min_healthy"};
     case LimitCause::max_fences_per_hour:
       return {"fencing", "fences_per_hour"};
+    case LimitCause::silent_satellites:
+      return {"fencing", "silent_satellites"};
     case LimitCause::disarmed:
       return {"disarmed", "disarmed"};
     case LimitCause::search_limit:

@@ -20,6 +20,7 @@
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/api/task_report.h"
 #include "clusterd/model/cluster/condition.h"
+#include "clusterd/model/cluster/satellite.h"
 #include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/drill.h"
@@ -176,11 +177,13 @@ struct NodeReport {
   std::vector<ConditionReport> conditions{};  // empty unless the node is a synced member
   DrillProof vm_proof{};
   DrillProof watchdog_proof{};
+  NodeKind kind = NodeKind::voter;
+  std::string relay{};  // the voter to which a satellite is attached; otherwise empty
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
                   s.cpu_vendor, s.cpu_model, s.cpu_pool, s.fenceable, s.quarantined, s.votes,
                   s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by,
-                  s.conditions, s.vm_proof, s.watchdog_proof);
+                  s.conditions, s.vm_proof, s.watchdog_proof, s.kind, s.relay);
 };
 
 // The predicted downtime of a VM if its node crashed now, by phase.

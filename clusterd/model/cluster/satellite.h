@@ -29,11 +29,13 @@ inline constexpr std::size_t kMaxSatelliteAddresses = 8;
 
 // A satellite is suspect if no voter has had a response from it for this long (R41).
 inline constexpr Duration kSuspicionDelay{300};
+// The voters probe at this interval, which can add to that delay.
+inline constexpr Duration kSatelliteProbeInterval{100};
 // It is lost after this time without a response. A host that stalls for 2 s is thus not fenced.
 inline constexpr Duration kSatelliteTimeout{4000};
 
 // Names one attachment by Position::chain at its entry. Unlike an index, that differs between two
-// histories. It is zero for a satellite that has never attached.
+// histories. It is zero for a new node that has never attached.
 using AttachmentId = Digest;
 
 // A satellite in the list that each voter keeps outside the cluster state (R42).
@@ -64,8 +66,10 @@ struct SatelliteState {
   std::uint32_t feature_level = kSatelliteLevel;  // of the daemon that attached last
   bool suspect = false;                           // no synced voter receives its responses
   bool may_be_booting = false;                    // it has not attached since the last cold start
+  ClusterTime suspect_since{};                    // applies only while it is suspect
 
-  CLUSTERD_FIELDS(s.addresses, s.attachment, s.feature_level, s.suspect, s.may_be_booting);
+  CLUSTERD_FIELDS(s.addresses, s.attachment, s.feature_level, s.suspect, s.may_be_booting,
+                  s.suspect_since);
   friend bool operator==(const SatelliteState&, const SatelliteState&) = default;
 };
 
@@ -76,17 +80,21 @@ struct ReportSatellites {
   FlatSet<NodeId> silent;
   // Each of `responding` has replied to a probe that was sent after this fence barrier (R17).
   OpId barrier;
+  // The voter's list lacks these satellites of the state, or has another name or other addresses.
+  FlatSet<NodeId> unlisted = {};
 
-  CLUSTERD_FIELDS(s.responding, s.silent, s.barrier);
+  CLUSTERD_FIELDS(s.responding, s.silent, s.barrier, s.unlisted);
   friend bool operator==(const ReportSatellites&, const ReportSatellites&) = default;
 };
 
 struct SatelliteTable {
-  FlatMap<NodeId, SatelliteState> nodes;      // a node that is not in here is a voter
+  FlatMap<NodeId, SatelliteState> nodes;      // the other nodes are voters, or were removed
   FlatMap<NodeId, ReportSatellites> reports;  // by voter; they end with the Corosync membership
   OpId barrier;                               // the latest fence barrier
+  // Removed satellites that have not become voters. Their declarations count for no majority.
+  FlatSet<NodeId> removed = {};
 
-  CLUSTERD_FIELDS(s.nodes, s.reports, s.barrier);
+  CLUSTERD_FIELDS(s.nodes, s.reports, s.barrier, s.removed);
   friend bool operator==(const SatelliteTable&, const SatelliteTable&) = default;
 };
 

@@ -12,10 +12,12 @@ import fcntl
 import json
 import os
 import random
+import select
 import socket
 import struct
 import sys
 import threading
+import time
 
 PUBLIC_SOCKET = "/run/clusterd/control.sock"
 ADMIN_SOCKET = "/run/clusterd/control-admin.sock"
@@ -24,7 +26,7 @@ TIMEOUT = 20.0
 
 # See clusterd/adapters/control/protocol.h, and ControlRequest in clusterd/model/api/control.h.
 HEADER = struct.Struct("<4sII")
-MAGIC, VERSION = b"CLD1", 2
+MAGIC, VERSION = b"CLD1", 3
 REJECTED = 1
 REQUESTS = {
     "status": b"\x00\x00",
@@ -181,9 +183,49 @@ def impersonate_corosync(keep):
     return {}
 
 
+def attack_links(keep, source, voter, satellite, port):
+    """From the address `source`, holds idle connections to the TCP port of `voter`, sends garbage
+    on new ones, and floods the UDP port of `satellite`. Fails if the voter accepts no connection at
+    first, or if the satellite replies."""
+    def tcp():
+        return socket.create_connection((voter, int(port)), 1.0, (source, 0))
+
+    def connect_repeatedly(use):
+        while True:
+            with contextlib.suppress(ConnectionError, TimeoutError):  # the voter defends itself
+                use(tcp())
+            time.sleep(0.01)
+
+    def stay_idle(client):
+        waiting.append(client)
+        if len(waiting) > 300:
+            waiting.pop(0).close()
+
+    def send_garbage(client):
+        noise = rng.randbytes(rng.randrange(1, 4000))
+        handshake = b"\x16\x03\x01" + struct.pack(">H", len(noise)) + noise
+        with client:
+            client.sendall(rng.choice((noise, handshake, handshake[:7], bytes(1 << 18))))
+
+    def flood_probes():
+        while True:
+            for size in (*range(200), 1400, 60000):
+                probes.send(rng.randbytes(size))
+            if select.select([probes], [], [], 0.05)[0]:
+                raise RuntimeError(f"the beacon has replied to garbage: {probes.recv(100)}")
+    rng, waiting = random.Random(source), [tcp()]
+    probes = keep(socket.socket(type=socket.SOCK_DGRAM))
+    probes.bind((source, 0))
+    probes.connect((satellite, int(port)))
+    for target, *arguments in ((connect_repeatedly, stay_idle), (connect_repeatedly, send_garbage),
+                               (flood_probes,)):
+        threading.Thread(target=target, args=arguments, daemon=True).start()
+    return {}
+
+
 ACTIONS = {action.__name__: action
            for action in (garbage, idle, flood, linger, status, occupy, survey, impersonate,
-                          impersonate_corosync)}
+                          impersonate_corosync, attack_links)}
 
 
 def main(uid, action, *arguments):

@@ -18,7 +18,7 @@ constexpr Duration kDetection{5100};
 FailoverReport recovered() {
   const Json list = Json::parse(R"({"detection_ms": null, "failovers": [
       {"id": 12, "epoch": 3, "ring_at": "1970-01-01T00:16:40.000Z", "ring_at_ms": 1000000,
-       "coordinator": "n2", "done": true,
+       "coordinator": "n2", "done": true, "detection_ms": null,
        "lost": [{"node": "n1", "fenced_ms": 7000, "confirmation": {"message": "CONFIRMATION"},
                  "found_off_ms": null, "cut_off": null}],
        "vms": [{"vm": "a", "from": "n1", "to": "n4", "planned_ms": 7010, "active_ms": 9000,

@@ -115,7 +115,7 @@ TEST_CASE("formats: released snapshots are accepted, and have the same digests")
   }
   constexpr std::size_t kRandomStates = 8;
   for (std::uint64_t seed = 1; current.size() < kFeatureLevel + kRandomStates; ++seed) {
-    REQUIRE(seed < 1000);
+    REQUIRE(seed < 20000);  // few random states are valid
     Prng prng(seed);
     auto state = RandomValue(prng, 0).make<ClusterState>();
     state.feature_level = kFeatureLevel;

@@ -7,6 +7,7 @@
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
+#include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/upgrade.h"
@@ -14,6 +15,7 @@
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/drill.h"
 #include "clusterd/notices/membership.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -58,6 +60,7 @@ StatusWithReason member_condition(const ClusterState& state, NodeId id, const Me
     return {daemon_down, notice::node_not_acknowledging(daemon_loss_outlook(state, id))};
   }
   if (node.clean_shutdown) return {offline, notice::node_daemon_stopping()};
+  if (is_suspect(state, id)) return {unknown, notice::satellite_suspect()};
   const auto problem = node_problem(state, id);
   if (!member.inventory_done) return {joining, problem.value_or(notice::node_listing_vms())};
   if (node.maintenance) return {maintenance, drain_progress(state, id)};
@@ -94,7 +97,10 @@ StatusWithReason non_member_condition(const ClusterState& state, NodeId id, Clus
     return {offline, is_fully_drained(state, id) ? notice::node_shut_down()
                                                  : notice::node_shut_down_must_rejoin()};
   }
-  if (death == node.dead.end()) return {lost, notice::node_never_seen()};
+  if (death == node.dead.end()) {
+    return {lost,
+            is_satellite(state, id) ? notice::satellite_never_seen() : notice::node_never_seen()};
+  }
   const Notice& confirmation = death->second.detail;
   return {dead, node.power_on_due ? notice::node_powering_on(confirmation) : confirmation};
 }
@@ -162,6 +168,12 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   NodeReport report;
   report.id = id;
   report.name = node_name(state, id);
+  if (is_satellite(state, id) || state.satellites.removed.contains(id)) {
+    report.kind = NodeKind::satellite;
+  }
+  if (const Attachment* attachment = current_attachment(state, id)) {
+    report.relay = node_name(state, attachment->relay);
+  }
   report.capacity = node.facts.total;
   report.state = condition.state;
   report.reason = std::move(condition.reason);

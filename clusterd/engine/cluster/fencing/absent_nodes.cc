@@ -25,7 +25,9 @@ void suspend_fence(ClusterState& state, NodeState& node) {
 
 Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) {
   const std::string name = node_name(state, id);
-  if (is_satellite(state, id)) return notice::satellite_detached(name);
+  if (is_satellite(state, id)) {
+    return was_member ? notice::satellite_detached(name) : notice::satellite_not_attached_yet(name);
+  }
   if (!was_member) return notice::node_daemon_not_started(name);
   const Notice outlook = awaits_watchdog_reset(state, id, state.time)
                              ? notice::daemon_left_for_reset()

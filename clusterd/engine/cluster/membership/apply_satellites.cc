@@ -5,7 +5,10 @@
 #include <vector>
 
 #include "clusterd/engine/cluster/fencing/absent_nodes.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/membership/apply_view.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/satellites.h"
@@ -28,13 +31,71 @@ MemberPhase first_phase(const ClusterState& state, const AttachSatellite& body) 
   return body.feature_level < state.feature_level ? MemberPhase::joining : MemberPhase::synced;
 }
 
+// The ports of a switch return one after the other. When that lifts the limit of silent satellites,
+// the last of them must not be fenced at once (R41).
+void end_suspicion(ClusterState& state, NodeId id) {
+  if (!state.satellites.nodes.at(id).suspect) return;
+  if (satellite_loss_blocker(state)) restart_startup_wait(state);
+  state.satellites.nodes.at(id).suspect = false;
+}
+
 // The relay has just received a message of the satellite, which outdates its own report.
-void note_response(SatelliteTable& table, NodeId relay, NodeId satellite) {
-  table.nodes.at(satellite).suspect = false;
+void note_response(ClusterState& state, NodeId relay, NodeId satellite) {
+  end_suspicion(state, satellite);
+  SatelliteTable& table = state.satellites;
   const auto report = table.reports.find(relay);
   if (report == table.reports.end()) return;
   report->second.responding.insert(satellite);
   report->second.silent.erase(satellite);
+}
+
+bool is_member_or_responding(const ClusterState& state, NodeId id) {
+  return member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
+}
+
+// Returns whether a known node has left the cluster, and so may return as a satellite. An untrusted
+// state may predate its death. Such a state is accepted only after the satellite has reported.
+bool may_return_as_satellite(const ClusterState& state, NodeId id, const std::string& name) {
+  const NodeState& node = state.nodes.at(id);
+  if (listed_name(node) != name || state.view.votes.contains(id)) return false;
+  if (is_member_or_responding(state, id)) return false;
+  return !state.is_accepted() || node.boot == BootId{} || counts_as_dead(state, node);
+}
+
+void add_satellite(ClusterState& state, NodeId id, const SatelliteListing& listing) {
+  SatelliteTable& table = state.satellites;
+  SatelliteState& satellite = table.nodes[id];
+  satellite.addresses = listing.addresses;
+  const bool is_new = !state.nodes.contains(id);
+  NodeState& node = state.nodes[id];
+  if (is_new) {
+    node.name = listing.name;
+    node.expected_until = state.time + kNewNodeGrace;
+  } else {
+    // No request from before the removal can name this attachment (R16).
+    satellite.attachment.id = state.position.chain;
+    node.watchdog.reset();
+    node.facts.votes = {};
+  }
+  table.removed.erase(id);
+  for (auto& [voter, report] : table.reports) {
+    report.responding.erase(id);
+    report.silent.erase(id);
+    report.unlisted.erase(id);
+  }
+  record(state, EventKind::node_joined, id, std::nullopt, notice::satellite_added(listing.name));
+}
+
+// The NodeState remains, as for a voter. It reserves the id and the name, and has the dead boots.
+void remove_unlisted(ClusterState& state, const FlatSet<NodeId>& candidates) {
+  for (const NodeId id : candidates) {
+    if (!is_removable_satellite(state, id)) continue;
+    state.satellites.nodes.erase(id);
+    if (!state.view.votes.contains(id)) state.satellites.removed.insert(id);
+    record(state, EventKind::node_left, id, std::nullopt,
+           notice::satellite_removed(node_name(state, id)));
+    demand_durable(state);
+  }
 }
 
 }  // namespace
@@ -42,17 +103,38 @@ void note_response(SatelliteTable& table, NodeId relay, NodeId satellite) {
 std::optional<Notice> listing_problem(const ClusterState& state, NodeId id,
                                       const SatelliteListing& listing) {
   if (auto blocker = upgrade_blocker(state, kSatelliteLevel)) return blocker;
-  if (state.nodes.contains(id)) return notice::satellite_id_in_use(id.value, node_name(state, id));
+  const bool is_new = !state.nodes.contains(id);
+  if (!is_new && !may_return_as_satellite(state, id, listing.name)) {
+    return notice::satellite_id_in_use(id.value, node_name(state, id));
+  }
   const bool is_taken = std::ranges::any_of(state.nodes, [&](const auto& node) {
-    return node.second.name == listing.name || node.second.listed_name == listing.name;
+    return node.first != id &&
+           (node.second.name == listing.name || node.second.listed_name == listing.name);
   });
   if (is_taken) return notice::satellite_name_in_use();
   if (state.view.votes.size() < 3 || state.view.device_votes != 0) {
     return notice::satellite_needs_voters();
   }
-  if (state.nodes.size() >= limits::kNodes) return notice::satellite_limit_reached(limits::kNodes);
+  if (is_new && state.nodes.size() >= limits::kNodes) {
+    return notice::satellite_limit_reached(limits::kNodes);
+  }
   if (!state.sites.plans.empty()) return notice::satellite_with_recovery_plans();
+  const NodeDeclaration* declaration = is_new ? nullptr : node_declaration(state, id);
+  if (declaration != nullptr && declaration->mirroring) {
+    return notice::satellite_cannot_mirror(listing.name);
+  }
   return std::nullopt;
+}
+
+bool is_removable_satellite(const ClusterState& state, NodeId id) {
+  if (!is_satellite(state, id) || !state.is_accepted()) return false;
+  if (!counts_as_dead(state, state.nodes.at(id))) return false;
+  if (is_member_or_responding(state, id) || sign_of_life(state, id)) return false;
+  return std::ranges::all_of(state.view.voters, [&](const auto& voter) {
+    if (voter.second.phase != MemberPhase::synced) return true;
+    const auto report = state.satellites.reports.find(voter.first);
+    return report != state.satellites.reports.end() && report->second.unlisted.contains(id);
+  });
 }
 
 const Attachment* current_attachment(const ClusterState& state, NodeId id) {
@@ -87,11 +169,7 @@ std::optional<Notice> on(ApplyContext& entry, const AddSatellites& body) {
       problem = notice::satellite_not_added(listing.name, *reason);
       continue;
     }
-    state.satellites.nodes[id].addresses = listing.addresses;
-    NodeState& node = state.nodes[id];
-    node.name = listing.name;
-    node.expected_until = state.time + kNewNodeGrace;
-    record(state, EventKind::node_joined, id, std::nullopt, notice::satellite_added(listing.name));
+    add_satellite(state, id, listing);
     has_added = true;
   }
   if (!has_added) return problem;
@@ -117,7 +195,7 @@ std::optional<Notice> on(ApplyContext& entry, const AttachSatellite& body) {
   satellite.attachment = {state.position.chain, entry.id.index, entry.sender,
                           entry.message.incarnation};
   satellite.feature_level = body.feature_level;
-  note_response(state.satellites, entry.sender, id);
+  note_response(state, entry.sender, id);
   state.view.daemon_down.erase(id);
   Member& member = state.view.satellites[id];
   member = {body.boot, body.incarnation,  body.machine, first_phase(state, body),
@@ -149,6 +227,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSatellites& body) {
   if (auto blocker = upgrade_blocker(entry.state, kSatelliteLevel)) return blocker;
   entry.state.satellites.reports[entry.sender] = body;
   follow_satellite_reports(entry.state);
+  remove_unlisted(entry.state, body.unlisted);
   return std::nullopt;
 }
 
@@ -172,12 +251,12 @@ void follow_satellite_reports(ClusterState& state) {
     const auto has_timed_out = [id](const ReportSatellites* one) {
       return one->silent.contains(id);
     };
-    const bool is_present = member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
+    const bool is_present = is_member_or_responding(state, id);
     if (std::ranges::any_of(reports, receives)) {
-      entry.second.suspect = false;
+      end_suspicion(state, id);
       if (!is_present) returned.insert(id);
     } else if (is_complete) {
-      entry.second.suspect = true;
+      if (!std::exchange(entry.second.suspect, true)) entry.second.suspect_since = state.time;
       if (is_present && std::ranges::all_of(reports, has_timed_out)) silent.insert(id);
     }
   }

@@ -1,5 +1,5 @@
-// Applies the log entries that add, attach, detach and lose satellites (R40 to R42). Each handler
-// returns the reason if it rejects the entry.
+// Applies the log entries that add, attach, detach, lose and remove satellites (R40 to R42). Each
+// handler returns the reason if it rejects the entry.
 #pragma once
 
 #include <optional>
@@ -16,6 +16,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSatellites& body);
 // Returns why a listed satellite that the state lacks cannot be added, or nullopt if it can.
 [[nodiscard]] std::optional<Notice> listing_problem(const ClusterState& state, NodeId id,
                                                     const SatelliteListing& listing);
+
+// Returns whether the satellite is confirmed dead in a trusted state, shows no sign of life, and is
+// in the list of no synced voter. The next ReportSatellites then removes it (R42).
+[[nodiscard]] bool is_removable_satellite(const ClusterState& state, NodeId id);
 
 // Returns the attachment of a satellite that is a member, or nullptr.
 [[nodiscard]] const Attachment* current_attachment(const ClusterState& state, NodeId id);

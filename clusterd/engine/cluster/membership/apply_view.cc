@@ -112,6 +112,7 @@ void keep_satellites(ClusterState& state, const ActiveView& before, const Instal
   erase_if(table.nodes, [&](const auto& node) {
     return body.members.contains(node.first) || body.daemon_down.contains(node.first);
   });
+  for (const auto& [id, votes] : body.votes) table.removed.erase(id);
   if (!body.admits_late_members) table.reports.clear();
   const bool restarted = !body.admits_late_members && (body.cold_start || !body.trusted);
   for (auto& [id, satellite] : table.nodes) {

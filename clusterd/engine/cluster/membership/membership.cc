@@ -178,6 +178,7 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
   for (const auto& [name, node] : state.config.nodes) unlisted.insert(name);
   for (const auto& [id, satellite] : state.satellites.nodes)
     unlisted.erase(state.nodes.at(id).name);
+  for (const NodeId id : state.satellites.removed) unlisted.erase(state.nodes.at(id).name);
   for (const auto& [id, name] : view.quorum.names) {
     unlisted.erase(name);
     const auto known = state.nodes.find(id);

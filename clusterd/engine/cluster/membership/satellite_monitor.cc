@@ -4,9 +4,19 @@
 #include <utility>
 
 #include "clusterd/engine/cluster/membership/apply_satellites.h"
+#include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/notices/satellites.h"
 
 namespace clusterd {
+namespace {
+
+// Precondition: the node is a satellite of the state.
+bool matches_listing(const ClusterState& state, NodeId id, const SatelliteListing& listing) {
+  return listing.name == listed_name(state.nodes.at(id)) &&
+         listing.addresses == state.satellites.nodes.at(id).addresses;
+}
+
+}  // namespace
 
 void SatelliteMonitor::on(const SatellitesListed& event) {
   listed_ = event.satellites;
@@ -38,6 +48,21 @@ std::optional<Notice> SatelliteMonitor::request_blocker(const ClusterState& stat
     if (problem) return notice::satellite_not_added(listing.name, *problem);
   }
   return std::nullopt;
+}
+
+std::vector<Notice> SatelliteMonitor::alarms(const ClusterState& state) const {
+  std::vector<Notice> found;
+  for (const auto& [id, listing] : listed_) {
+    if (!is_satellite(state, id)) {
+      const auto problem = listing_problem(state, id, listing);
+      if (problem) found.push_back(notice::alarm_satellite_not_added(listing.name, *problem));
+    } else if (!matches_listing(state, id, listing)) {
+      found.push_back(notice::alarm_satellite_listing_differs(
+          node_name(state, id), state.satellites.nodes.at(id).addresses, listing.name,
+          listing.addresses));
+    }
+  }
+  return found;
 }
 
 void SatelliteMonitor::reconcile(StepContext& context) {
@@ -78,6 +103,7 @@ void SatelliteMonitor::request_probes(StepContext& context) {
       std::ranges::equal(requested_.addresses, table.nodes, is_same)) {
     return;
   }
+  erase_if(silent_since_, [&](const auto& silent) { return !table.nodes.contains(silent.first); });
   requested_ = {{}, table.barrier};
   for (const auto& [id, satellite] : table.nodes) requested_.addresses[id] = satellite.addresses;
   context.emit(ProbeSatellites(requested_));
@@ -86,7 +112,7 @@ void SatelliteMonitor::request_probes(StepContext& context) {
 void SatelliteMonitor::report(StepContext& context) {
   if (!probed_) return;
   const SatelliteTable& table = context.state().satellites;
-  ReportSatellites current{{}, {}, probed_->barrier};
+  ReportSatellites current{{}, {}, probed_->barrier, unlisted(context)};
   for (const auto& [id, satellite] : table.nodes) {
     if (probed_->responding.contains(id)) {
       current.responding.insert(id);
@@ -96,9 +122,27 @@ void SatelliteMonitor::report(StepContext& context) {
     }
   }
   const auto logged = table.reports.find(context.self().node);
-  if (logged == table.reports.end() || logged->second != current) {
+  // A death that is confirmed after the lists have changed alters no report.
+  const bool removes = std::ranges::any_of(
+      current.unlisted, [&](NodeId id) { return is_removable_satellite(context.state(), id); });
+  if (removes || logged == table.reports.end() || logged->second != current) {
     context.propose(std::move(current));
   }
+}
+
+// A changed entry counts as missing, so a dead satellite is removed and then added in its new form.
+FlatSet<NodeId> SatelliteMonitor::unlisted(const StepContext& context) const {
+  const ClusterState& state = context.state();
+  FlatSet<NodeId> missing;
+  // Only the inventory proves that this daemon has read its list, which may be empty.
+  if (!state.view.member(context.self().node).inventory_done) return missing;
+  for (const auto& [id, satellite] : state.satellites.nodes) {
+    const auto listing = listed_.find(id);
+    if (listing == listed_.end() || !matches_listing(state, id, listing->second)) {
+      missing.insert(id);
+    }
+  }
+  return missing;
 }
 
 bool SatelliteMonitor::has_timed_out(StepContext& context, NodeId id) {
@@ -117,7 +161,8 @@ bool SatelliteMonitor::has_timed_out(StepContext& context, NodeId id) {
   return true;
 }
 
-// A satellite whose relay has left gets time to attach elsewhere, so that it stays a member.
+// A satellite whose link or relay is gone gets time to attach again, so that it stays a member and
+// its jobs continue. The replacement of the key closes every link.
 void SatelliteMonitor::end_attachments(StepContext& context) {
   constexpr Duration kReattachTime{2000};
   const ClusterState& state = context.state();
@@ -125,15 +170,18 @@ void SatelliteMonitor::end_attachments(StepContext& context) {
   for (const auto& [id, member] : state.view.satellites) {
     const Attachment& attachment = *current_attachment(state, id);
     const Member* relay = synced_voter(state, attachment.relay);
-    bool has_ended = attachment.relay == context.self().node && !connected_.contains(id);
-    if (relay == nullptr || relay->incarnation != attachment.relay_incarnation) {
-      if (!context.is_coordinator()) continue;
-      const Instant since = known.contains(attachment.id) ? known.at(attachment.id) : context.now();
-      orphaned_since_[attachment.id] = since;
-      has_ended = context.now() >= since + kReattachTime;
-      if (!has_ended) context.wake_at(since + kReattachTime);
+    const bool has_relay = relay != nullptr && relay->incarnation == attachment.relay_incarnation;
+    const bool is_orphaned =
+        has_relay ? attachment.relay == context.self().node && !connected_.contains(id)
+                  : context.is_coordinator();
+    if (!is_orphaned) continue;
+    const Instant since = known.contains(attachment.id) ? known.at(attachment.id) : context.now();
+    orphaned_since_[attachment.id] = since;
+    if (context.now() < since + kReattachTime) {
+      context.wake_at(since + kReattachTime);
+    } else {
+      context.propose(DetachSatellite{id, attachment.id});
     }
-    if (has_ended) context.propose(DetachSatellite{id, attachment.id});
   }
 }
 

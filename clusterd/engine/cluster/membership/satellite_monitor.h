@@ -1,8 +1,10 @@
 // SatelliteMonitor runs on each voter. It adds the satellites of the voter's list to the state,
-// reports which of them respond, and ends the attachments that have lost their link (R40 to R42).
+// reports which of them respond and which it no longer lists, and ends the attachments that have
+// lost their link (R40 to R42).
 #pragma once
 
 #include <optional>
+#include <vector>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
@@ -24,6 +26,8 @@ class SatelliteMonitor {
   // Returns why the list forbids a request to create a cluster or to accept its state, or nullopt.
   [[nodiscard]] std::optional<Notice> request_blocker(const ClusterState& state,
                                                       const ControlRequest& request) const;
+  // Returns an alarm for each entry of the list that cannot be added, or differs from the state.
+  [[nodiscard]] std::vector<Notice> alarms(const ClusterState& state) const;
 
   CLUSTERD_FIELDS(s.listed_, s.problems_logged_, s.requested_, s.probed_, s.silent_since_,
                   s.connected_, s.orphaned_since_);
@@ -32,6 +36,7 @@ class SatelliteMonitor {
   void add_listed(StepContext& context);
   void request_probes(StepContext& context);
   void report(StepContext& context);
+  [[nodiscard]] FlatSet<NodeId> unlisted(const StepContext& context) const;
   [[nodiscard]] bool has_timed_out(StepContext& context, NodeId id);
   void end_attachments(StepContext& context);
 

@@ -231,7 +231,9 @@ std::optional<DowntimeReport> Downtime::predicted(const VmState& vm, const VmId&
   const auto fenced = fence(host->node);
   const auto lease = lock_lease(state_, id);
   if (!fenced || !lease || longest_start_ == Duration(0)) return std::nullopt;
-  DowntimeReport report{detection_, agreement_, *fenced + fence_delay(state_, host->node),
+  const Duration detected =
+      is_satellite(state_, host->node) ? kSatelliteTimeout + kSatelliteProbeInterval : detection_;
+  DowntimeReport report{detected, agreement_, *fenced + fence_delay(state_, host->node),
                         until_started(id, host->node, 0)};
   // A lease runs from the failure. The last start that fails begins just before it ends.
   const Duration left = *lease - (report.detected + report.agreed + report.fenced);
@@ -246,7 +248,7 @@ std::optional<Duration> Downtime::measured(const VmId& id, ClusterTime now) cons
     if (now - failover.ring >= kDay) break;
     const auto vm = failover.vms.find(id);
     if (vm != failover.vms.end() && vm->second.active) {
-      return detection_ + (*vm->second.active - failover.ring);
+      return failover.detection.value_or(detection_) + (*vm->second.active - failover.ring);
     }
   }
   return std::nullopt;

@@ -55,6 +55,7 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
   reduced_.disarm = state.disarm;
   reduced_.config.cluster = state.config.cluster;
   reduced_.satellites.nodes = state.satellites.nodes;
+  reduced_.satellites.removed = state.satellites.removed;
   for (const auto& [name, declaration] : state.config.nodes) reduced_.config.nodes[name];
   for (const auto& [id, node] : state.nodes) add_node(state, id, failure);
   for (const auto& [host, count] : state.vms.holders()) {
@@ -171,6 +172,7 @@ void FailureModel::confirm_deaths(ClusterState& after, const FlatSet<NodeId>& ex
         continue;
       }
       cause = fence_rate_blocker(after, after.time) ? LimitCause::max_fences_per_hour
+              : satellite_loss_blocker(after)       ? LimitCause::silent_satellites
                                                     : LimitCause::min_healthy;
     }
     if (node.by_watchdog) {

@@ -73,6 +73,8 @@ Notice describe_limit(const LimitReport& limit) {
       return notice::limit_min_healthy(limit.down, limit.node);
     case LimitCause::max_fences_per_hour:
       return notice::limit_fence_rate(limit.down, limit.node);
+    case LimitCause::silent_satellites:
+      return notice::limit_silent_satellites(limit.down, limit.node);
     case LimitCause::disarmed:
       return notice::limit_disarmed();
     case LimitCause::search_limit:

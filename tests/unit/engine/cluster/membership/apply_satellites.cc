@@ -1,5 +1,7 @@
 #include "clusterd/engine/cluster/membership/apply_satellites.h"
 
+#include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/cluster/membership/satellite_monitor.h"
 #include "clusterd/notices/satellites.h"
 #include "tests/support/logged_cluster.h"
@@ -34,6 +36,20 @@ struct SatelliteCluster : LoggedCluster {
   }
   void all_report(const ReportSatellites& report) {
     for (const NodeId voter : {n1, n2, n3}) must(report, voter);
+  }
+  // Confirms the death of n4, and takes it out of all lists.
+  void remove_n4() {
+    all_report({.silent = {n4}});
+    NodeCommandEntry confirm = forced(NodeCommandKind::confirm_dead, "n1");
+    confirm.host = {n4, state().nodes.at(n4).boot};
+    must(confirm);
+    all_report({.silent = {n4}, .unlisted = {n4}});
+  }
+  NodeReport reported(NodeId id) {
+    const StatusReport status = report_status(state(), LocalView{}, now());
+    const auto found = std::ranges::find(status.nodes, id, &NodeReport::id);
+    REQUIRE(found != status.nodes.end());
+    return *found;
   }
 };
 
@@ -137,6 +153,101 @@ TEST_CASE("satellites: an untrusted state that lacks a listed satellite cannot b
         notice::satellite_not_added("n5", notice::satellite_needs_voters()));
   monitor.on(SatellitesListed{{{n4, {"n4", {}}}}});
   CHECK_FALSE(monitor.withholds_inventory(cluster.state()));
+}
+
+TEST_CASE("satellites: one that is added again rejects a request from before its removal") {
+  SatelliteCluster cluster;
+  AttachSatellite delayed = cluster.greeting(2);
+  delayed.previous = {};
+  cluster.remove_n4();
+  CHECK(is_removed_node(cluster.state(), n4));
+  CHECK(listing_problem(cluster.state(), n4, {"n5", {}}) == notice::satellite_id_in_use(4U, "n4"));
+  CHECK(listing_problem(cluster.state(), NodeId(5), {"n4", {}}) == notice::satellite_name_in_use());
+  cluster.must(AddSatellites{{{n4, {"n4", {"192.0.2.44"}}}}});
+  cluster.must(ReportSatellites{.unlisted = {n4}}, n1);
+  REQUIRE(is_satellite(cluster.state(), n4));
+  CHECK(cluster.state().satellites.nodes.at(n4).addresses.at(0) == "192.0.2.44");
+  CHECK(cluster.deliver(delayed).rejection == notice::attachment_outdated("n4"));
+  cluster.must(cluster.greeting(3));
+  CHECK(synced_member(cluster.state(), n4) != nullptr);
+}
+
+TEST_CASE("satellites: a removed one becomes a voter when the nodelist gains its id") {
+  SatelliteCluster cluster;
+  cluster.state().config.nodes["n4"] = {};
+  cluster.remove_n4();
+  CHECK(declared_voters(cluster.state()) == 3);
+  cluster.install_view([](InstallView& next) {
+    next.votes[n4] = 1;
+    next.names[n4] = "n4";
+  });
+  CHECK(declared_voters(cluster.state()) == 4);
+  CHECK(cluster.reported(n4).kind == NodeKind::voter);
+}
+
+TEST_CASE("satellites: a voter returns as one only when it is dead and outside the nodelist") {
+  SatelliteCluster cluster;
+  cluster.install_view([](InstallView& next) {
+    next.members.erase(n3);
+    next.votes.erase(n3);
+    next.votes[NodeId(5)] = 1;
+    next.names[NodeId(5)] = "n5";
+  });
+  const SatelliteListing listing{"n3", {"192.0.2.3"}};
+  CHECK(listing_problem(cluster.state(), n3, listing) == notice::satellite_id_in_use(3U, "n3"));
+  cluster.must(cluster.forced(NodeCommandKind::confirm_dead, "n3"));
+  cluster.must(AddSatellites{{{n3, listing}}});
+  CHECK(is_satellite(cluster.state(), n3));
+}
+
+TEST_CASE("satellites: a new one whose host has not started is joining, and is not lost") {
+  SatelliteCluster cluster;
+  const NodeId n5{5};
+  cluster.must(AddSatellites{{{n5, {"n5", {"192.0.2.5"}}}}});
+  cluster.all_report({.responding = {n4}, .silent = {n5}});
+  CHECK_FALSE(cluster.state().nodes.at(n5).loss);
+  CHECK(cluster.reported(n5).state == NodeStatus::joining);
+  cluster.wait(kNewNodeGrace);
+  CHECK(cluster.reported(n5).reason == notice::satellite_never_seen());
+}
+
+TEST_CASE("satellites: the status has the kind and the relay, and a suspect one is not online") {
+  SatelliteCluster cluster;
+  CHECK(cluster.relayed(InventoryDone{}, cluster.attachment()) == std::nullopt);
+  CHECK(cluster.reported(n1).kind == NodeKind::voter);
+  CHECK(cluster.reported(n4).kind == NodeKind::satellite);
+  CHECK(cluster.reported(n4).relay == "n2");
+  CHECK(cluster.reported(n4).state == NodeStatus::online);
+  cluster.all_report({});
+  CHECK(cluster.reported(n4).state == NodeStatus::unknown);
+}
+
+TEST_CASE("satellites: an entry that cannot be added or has other addresses raises an alarm") {
+  SatelliteCluster cluster;
+  SatelliteMonitor monitor;
+  monitor.on(SatellitesListed{{{n4, {"n4", {"192.0.2.4"}}}}});
+  CHECK(monitor.alarms(cluster.state()).empty());
+  monitor.on(SatellitesListed{{{n4, {"n4", {"192.0.2.44"}}}, {NodeId(5), {"n1", {}}}}});
+  const std::vector<Notice> alarms = monitor.alarms(cluster.state());
+  REQUIRE(alarms.size() == 2);
+  CHECK(alarms[0].code() == notice::alarm_satellite_listing_differs.name);
+  CHECK(alarms[1] == notice::alarm_satellite_not_added("n1", notice::satellite_name_in_use()));
+}
+
+TEST_CASE("satellites: the limit of silent hosts names their failure domains") {
+  SatelliteCluster cluster;
+  ClusterState& state = cluster.state();
+  state.config.cluster.reserve_failure_domains = {"rack"};
+  state.config.nodes["n4"].labels["rack"] = "a";
+  for (std::uint32_t number = 5; number <= 8; ++number) {
+    const std::string name = "n" + std::to_string(number);
+    state.config.nodes[name].labels["rack"] = number == 8 ? "c" : "b";
+    state.nodes[NodeId(number)].name = name;
+    state.nodes[NodeId(number)].boot = {numbered_uuid(10, number)};
+    state.satellites.nodes[NodeId(number)].suspect = true;
+  }
+  const std::vector<std::string> domains{"rack=b", "rack=c"};
+  CHECK(satellite_loss_blocker(state) == notice::fence_too_many_satellites_lost(4, 3, domains));
 }
 
 }  // namespace apply_satellites_test
