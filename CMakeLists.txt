@@ -98,8 +98,11 @@ clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)
 clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge} adapters_credentials
   LIBS PkgConfig::microhttpd PkgConfig::gnutls ZLIB::ZLIB ${WSLAY} Threads::Threads)
+clusterd_layer(adapters_tls clusterd/adapters/tls DEPENDS base os LIBS PkgConfig::gnutls)
 clusterd_layer(adapters_console clusterd/adapters/console
-  DEPENDS ${edge} os adapters_control adapters_credentials LIBS PkgConfig::gnutls Threads::Threads)
+  DEPENDS ${edge} os adapters_control adapters_credentials adapters_tls LIBS Threads::Threads)
+clusterd_layer(adapters_satellites clusterd/adapters/satellites HOT
+  DEPENDS ${edge} os adapters_corosync adapters_http adapters_tls LIBS Threads::Threads)
 clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
 clusterd_layer(audit clusterd/audit DEPENDS ${edge} codec config domain os adapters_history
   LIBS nlohmann_json::nlohmann_json)
@@ -213,7 +216,8 @@ clusterd_layer(daemon clusterd/daemon
   DEPENDS base model engine codec config ports runtime web audit
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
-          adapters_console adapters_credentials agent_backup agent_site site_link
+          adapters_console adapters_credentials adapters_satellites agent_backup agent_site
+          site_link
           agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
@@ -244,6 +248,8 @@ clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
   DEPENDS base fencing_storage adapters_corosync LIBS Threads::Threads)
+clusterd_program(clusterd-beacon clusterd/adapters/satellites/beacon/main.cc
+  DEPENDS base adapters_satellites LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model os agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-launcher clusterd/os/helper/launcher/main.cc DEPENDS os_helper)
@@ -270,7 +276,8 @@ clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-          clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
+          clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator
+          clusterd-beacon)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime site_journal_rules

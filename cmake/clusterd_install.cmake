@@ -35,7 +35,8 @@ endfunction()
 # --- The daemon -----------------------------------------------------------------------------------
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
-                clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
+                clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator
+                clusterd-beacon)
   package_of(${program} component)
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT ${component})
 endforeach()

@@ -260,8 +260,9 @@ endfunction()
 function(clusterd_fuzz_tests)
   add_library(fuzz_support STATIC tests/fuzz/support/entry.cc)
   # The preset `fuzz` compiles only these layers and those that they depend on.
-  set(layers adapters_console adapters_control adapters_http adapters_store agent_drbd agent_libvirt
-    agent_probes codec config domain fencing_agent fencing_storage runtime site_delta web)
+  set(layers adapters_console adapters_control adapters_http adapters_satellites adapters_store
+    agent_drbd agent_libvirt agent_probes codec config domain fencing_agent fencing_storage runtime
+    site_delta web)
   list(TRANSFORM layers PREPEND clusterd_)
   target_link_libraries(fuzz_support PUBLIC clusterd_options clusterd_sanitized ${layers}
     PkgConfig::pugixml PNG::PNG yaml-cpp nlohmann_json::nlohmann_json)

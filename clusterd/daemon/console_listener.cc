@@ -1,7 +1,5 @@
 #include "clusterd/daemon/console_listener.h"
 
-#include <netdb.h>
-
 #include <algorithm>
 
 #include "clusterd/adapters/http/listen_socket.h"
@@ -20,15 +18,6 @@ constexpr Duration kRoundPause{250};
 constexpr Duration kListenRetry{1000};
 constexpr Duration kKeyCheckInterval{2000};
 
-// Returns the address in the form of LinkEndpoint::address.
-std::string numeric_address(const sockaddr_storage& address) {
-  constexpr std::string_view kMappedIpv4 = "::ffff:";
-  char text[NI_MAXHOST] = {};  // stays empty after a failure, and then matches no node
-  ::getnameinfo(reinterpret_cast<const sockaddr*>(&address), sizeof address, text, sizeof text,
-                nullptr, 0, NI_NUMERICHOST);
-  return text + (std::string_view(text).starts_with(kMappedIpv4) ? kMappedIpv4.size() : 0);
-}
-
 bool is_link_address(const corosync::KnetLinks& links, const std::string& address) {
   return std::ranges::any_of(links.endpoints,
                              [&](const auto& link) { return link.second.address == address; });
@@ -38,10 +27,9 @@ bool is_link_address(const corosync::KnetLinks& links, const std::string& addres
 
 void LinkReader::read(std::function<void(const Result<corosync::KnetLinks>&)> done) {
   worker_.submit([this, done, before = last_] {
-    return [this, done, links = corosync::read_knet_links(&before)] {
+    return [this, done, links = corosync::read_links_of_all_nodes(&before)] {
       if (!links) return done(links.error());
-      if (!links.value()) return done(Error{"Corosync is not running"});
-      last_ = *links.value();
+      last_ = links.value();
       done(last_);
     };
   });
@@ -116,7 +104,7 @@ void ConsoleListener::accept_from(const corosync::KnetLinks& links) {
     if (fd < 0 && errno != EAGAIN) hooks_.on_error(system_error("accept", errno));
     if (fd < 0) return;
     const auto socket = std::make_shared<Descriptor>(fd);
-    const std::string address = numeric_address(from);
+    const std::string address = corosync::numeric_address(from);
     const auto report = [this, address](const Error& error) { hooks_.on_error(error.in(address)); };
     const auto serve = [this, socket, report, key = links.key](const Wakeup& cancel) {
       const Status served =
@@ -124,7 +112,7 @@ void ConsoleListener::accept_from(const corosync::KnetLinks& links) {
       if (!served) report(served.error());
     };
     if (!is_link_address(links, address)) {
-      report({"this address is not in Corosync's nodelist"});
+      report({"this address is not in corosync.conf"});
     } else if (connections_.size() >= kMaxPeerConsoles ||
                std::ranges::count(connections_, address, &Connection::address) >=
                    kMaxConsolesOfAddress) {

@@ -17,6 +17,7 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_group.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/secure_directory.h"
 #include "clusterd/adapters/host/sleep.h"
@@ -41,6 +42,7 @@
 #include "clusterd/daemon/load_api.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
+#include "clusterd/daemon/satellite_service.h"
 #include "clusterd/daemon/sensor_watch.h"
 #include "clusterd/daemon/space_watch.h"
 #include "clusterd/daemon/stopwatch.h"
@@ -88,7 +90,7 @@ class Daemon {
     readers_->after_long_read = trim_heap;
   }
 
-  // `name` is this node's name in Corosync's nodelist.
+  // `name` is this node's name in corosync.conf.
   [[nodiscard]] Result<int> run(const NodeIdentity& self, const std::string& name);
   // Precondition: run() has returned.
   [[nodiscard]] const ClusterState& state() const { return driver_->controller().state(); }
@@ -121,6 +123,7 @@ class Daemon {
   void make_control();
   [[nodiscard]] DriverCallbacks callbacks();
   [[nodiscard]] Status make_driver(const NodeIdentity& self);
+  void join_group(NodeId self);
   void make_web(const std::string& name);
 
   qb::MainLoop& loop_;
@@ -161,12 +164,13 @@ class Daemon {
   std::unique_ptr<ProgramQueue> notify_;             // null if no `notify` program is configured
   std::unique_ptr<store::FileRecording> recording_;  // null if recording is disabled
   std::unique_ptr<Recorder> recorder_;
+  std::unique_ptr<SatelliteService> satellites_;
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<SensorWatch> sensors_;
   std::unique_ptr<SpaceWatch> space_;
-  std::unique_ptr<CorosyncLink> corosync_;
-  std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0, or if unwritable_
+  std::unique_ptr<CorosyncLink> corosync_;  // null on a satellite
+  std::unique_ptr<LinkGuard> link_guard_;   // also null if link_probe_port is 0, or if unwritable_
   web::AlertWebhook alerts_{
       loop_, ControlService::kFirstWebhookClient,
       [this]() -> const ClusterState& { return driver_->controller().state(); },
@@ -193,7 +197,8 @@ void Daemon::consume(Event event) {
       return host_queries_->start(request->client, request->request);
     }
     // The command would time out, and might take effect much later.
-    if (kind == RequestKind::change && corosync_->ring().is_stalled(watchdog::boottime())) {
+    if (kind == RequestKind::change && corosync_ &&
+        corosync_->ring().is_stalled(watchdog::boottime())) {
       return control_->reply(request->client,
                              {ReplyCode::unavailable, {notice::ring_not_delivering()}});
     }
@@ -246,7 +251,7 @@ Daemon::LogFunction Daemon::on_listener_change() {
 
 LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
-  corosync_->ring().report(local, watchdog::boottime());
+  if (corosync_) corosync_->ring().report(local, watchdog::boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
   if (audit_->alarm()) local.alarms.push_back(*audit_->alarm());
   if (versions_->alarm()) local.alarms.push_back(*versions_->alarm());
@@ -258,6 +263,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   }
   local.alarms.insert(local.alarms.end(), link_alarms_.begin(), link_alarms_.end());
   if (link_guard_) link_guard_->add_alarms(local.alarms);
+  satellites_->add_alarms(local.alarms);
   for (const HttpListener* listener :
        {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
@@ -491,7 +497,11 @@ void Daemon::make_control() {
 }
 
 DriverCallbacks Daemon::callbacks() {
-  DriverCallbacks callbacks{.poll = [this] { return corosync_->group().poll(); }};
+  DriverCallbacks callbacks;
+  callbacks.poll = [this] {
+    satellites_->links().deliver();
+    return !corosync_ || corosync_->group().poll();
+  };
   // Keeps systemd from restarting the daemon during one long step: saving a received snapshot
   // on a slow disk can take a large part of WatchdogSec.
   callbacks.alive = [] { ::sd_notify(0, "WATCHDOG=1"); };
@@ -553,8 +563,15 @@ Status Daemon::make_driver(const NodeIdentity& self) {
     ports.backups = &node.backups();
     if (Status started = node.backups().start(); !started) return started;
   }
+  satellites_ = std::make_unique<SatelliteService>(
+      loop_, self,
+      SatelliteService::Hooks{[this](Event event) { consume(std::move(event)); },
+                              warn_from_any_thread(), [this] { wake(); }});
+  ports.links = &satellites_->links();
   driver_ = std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(),
                                      watchdog::boottime());
+  if (Status started = satellites_->start(*driver_, driver_->controller()); !started)
+    return started;
   host_queries_ =
       std::make_unique<HostQueries>(loop_, node.hypervisor(), driver_->controller(), *control_);
   sensors_ = std::make_unique<SensorWatch>(
@@ -563,6 +580,11 @@ Status Daemon::make_driver(const NodeIdentity& self) {
         if (sensors_->alarm()) log(qb::LogLevel::warning, render(sensors_->alarm()));
         wake();  // the next run of the driver publishes the change
       });
+  if (self.kind == NodeKind::voter) join_group(self.node);
+  return ok_status();
+}
+
+void Daemon::join_group(NodeId self) {
   corosync::CorosyncGroup::Options options;
   options.on_statistics = [this](RingSnapshot ring) {
     detection_ = Duration(std::lround(ring.ring_change * 1000));
@@ -572,13 +594,12 @@ Status Daemon::make_driver(const NodeIdentity& self) {
     metrics_->publish(std::move(ring));
   };
   corosync_ = std::make_unique<CorosyncLink>(
-      loop_, self.node, *driver_, [this] { wake(); }, options);
+      loop_, self, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
-  if (settings_.link_probe_port == 0 || unwritable_) return ok_status();
+  if (settings_.link_probe_port == 0 || unwritable_) return;
   link_guard_ = std::make_unique<LinkGuard>(
       loop_, driver_->controller(), corosync_->ring(), settings_.link_probe_port,
       LinkGuard::Hooks{[this](Event event) { consume(std::move(event)); }, on_listener_change()});
-  return ok_status();
 }
 
 void Daemon::make_web(const std::string& name) {
@@ -620,7 +641,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   make_metrics();
   make_audit(name);
   make_ports();
-  if (const Status opened = adapters_->open_watchdog(self.boot); !opened) return opened.error();
+  if (Status opened = adapters_->open_watchdog(self.boot, self.kind); !opened)
+    return opened.error();
   if (const Status made = make_driver(self); !made) return made.error();
   if (const Status started = control_->start(); !started) return started.error();
   make_web(name);
@@ -652,26 +674,53 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   return exit_code_;
 }
 
+struct OwnEntry {
+  NodeId id;
+  std::string name;
+  NodeKind kind;
+};
+
+// Returns this host's entry in corosync.conf. Fails if the host cannot be such a node.
+Result<OwnEntry> find_own_entry(const config::NodeSettings& settings) {
+  const auto satellite = corosync::read_satellite_id();
+  if (!satellite) return satellite.error();
+  if (const std::optional<NodeId> id = satellite.value()) {
+    const auto section = corosync::read_satellite_section();
+    if (!section) return section.error();
+    if (!section.value().satellites.contains(*id)) return corosync::unlisted_satellite(*id);
+    if (settings.libvirt_uri == kNoLibvirt) {
+      return Error{"a satellite cannot be a quorum node. Remove `libvirt_uri` from clusterd.yaml"};
+    }
+    return OwnEntry{*id, section.value().satellites.at(*id).name, NodeKind::satellite};
+  }
+  const auto nodelist = corosync::read_nodelist();
+  if (!nodelist) return nodelist.error().in("Corosync must be running before clusterd starts");
+  if (const Status valid = corosync::check_corosync(); !valid) return valid.error();
+  const NodeId id = nodelist.value().self;
+  return OwnEntry{id, nodelist.value().nodes.at(id).name, NodeKind::voter};
+}
+
 // Sets `pause` if the daemon must stay out of the group after its exit.
-Result<int> run_until_exit(const config::NodeSettings& settings, Duration& pause) {
+Result<int> run_until_exit(config::NodeSettings settings, Duration& pause) {
   configure_heap();
   if (auto safe = host::secure_directory(settings.run_dir, 0755); !safe) return safe.error();
   if (auto safe = host::secure_directory(settings.state_dir, 0700); !safe) return safe.error();
   const auto lock = lock_host(settings.run_dir);
   if (!lock) return lock.error();
-  const auto nodelist = corosync::read_nodelist();
-  if (!nodelist) return nodelist.error().in("Corosync must be running before clusterd starts");
-  if (const Status valid = corosync::check_corosync(); !valid) return valid.error();
-  const auto self = read_identity(nodelist.value().self, identity_files(settings));
-  if (!self) return self.error();
+  const auto own = find_own_entry(settings);
+  if (!own) return own.error();
+  const auto identity = read_identity(own.value().id, identity_files(settings));
+  if (!identity) return identity.error();
+  NodeIdentity self = identity.value();
+  self.kind = own.value().kind;
+  if (self.kind == NodeKind::satellite) settings.watchdog_device.clear();  // R40
   auto loop = qb::MainLoop::create();
   if (!loop) return loop.error();
   qb::Log log(qb::LogOptions{});
   Daemon daemon(*loop.value(), log, settings);
-  const NodeId here = nodelist.value().self;
-  Result<int> ended = daemon.run(self.value(), nodelist.value().nodes.at(here).name);
+  Result<int> ended = daemon.run(self, own.value().name);
   if (ended && ended.value() == kExitForFence)
-    pause = pause_for_fence(daemon.state().nodes.at(here));
+    pause = pause_for_fence(daemon.state().nodes.at(self.node));
   return ended;
 }
 

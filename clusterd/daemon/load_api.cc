@@ -87,12 +87,13 @@ void LoadApi::collect(Request request, const std::vector<NodeId>& nodes) {
   request.query.elapsed = Duration(now.ms) % kGraphStep;
   request.graph.start =
       now + -(request.query.elapsed + kGraphStep * static_cast<int>(kGraphSteps - 1));
-  const FlatSet<NodeId> group = controller_.local_view().group;
+  const LocalView local = controller_.local_view();
   for (const NodeId node : nodes) {
     const std::string name = node_name(controller_.state(), node);
     if (node == controller_.self().node) {
       request.graph.load = read_own_(request.query);
-    } else if (!group.contains(node)) {
+    } else if (!local.group.contains(node) &&
+               (!local.active || member_of(controller_.state(), node) == nullptr)) {
       request.graph.missing.emplace(name, notice::load_node_absent(name));
     } else {
       request.awaited.emplace(node, name);

@@ -6,8 +6,8 @@
 #include <filesystem>
 #include <random>
 
-#include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
 #include "clusterd/daemon/calendar_watch.h"
@@ -55,7 +55,7 @@ storage::HeartbeatClientOptions heartbeat_options(const config::NodeSettings& se
 
 libvirt::FirmwareOptions firmware_options() {
   libvirt::FirmwareOptions options;
-  // Without Corosync the daemon does not start, and open_watchdog() reports why.
+  // A satellite has no Corosync, and uses the default. A voter does not start without it.
   const auto corosync = corosync::read_corosync_settings();
   if (corosync && !corosync.value().key_file.empty()) options.key_file = corosync.value().key_file;
   return options;
@@ -169,14 +169,16 @@ drbd::DrbdOptions NodeAdapters::drbd_options() {
   return options;
 }
 
-Status NodeAdapters::open_watchdog(const BootId& boot) {
-  const auto corosync = corosync::read_corosync_settings();
-  if (!corosync) return corosync.error();
+Status NodeAdapters::open_watchdog(const BootId& boot, NodeKind kind) {
   watchdog::WatchdogClientOptions options;
   options.device = settings_.watchdog_device;
   options.boot = boot.str();
   if (host::is_virtual_machine()) options.unsafe = host::kVirtualWatchdog;
-  options.ring = corosync.value().ring_change;
+  if (kind == NodeKind::voter) {
+    const auto corosync = corosync::read_corosync_settings();
+    if (!corosync) return corosync.error();
+    options.ring = corosync.value().ring_change;
+  }
   watchdog_ = std::make_unique<watchdog::WatchdogClient>(loop_, events_, std::move(options));
   return ok_status();
 }

@@ -45,8 +45,8 @@ class NodeAdapters {
   NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics, const config::NodeSettings& settings,
                bool may_sleep, Hooks hooks);
 
-  // Creates watchdog(). Fails if Corosync's settings cannot be read.
-  [[nodiscard]] Status open_watchdog(const BootId& boot);
+  // Creates watchdog(). Fails if a voter cannot read Corosync's settings.
+  [[nodiscard]] Status open_watchdog(const BootId& boot, NodeKind kind);
   // Reads and replays the stored state. A state that repeatedly crashes the daemon is moved aside
   // (R29), which invalidates references to store(). Fails if the state directory cannot be
   // read.

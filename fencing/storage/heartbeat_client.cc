@@ -7,6 +7,7 @@
 #include <cstring>
 #include <utility>
 
+#include "fencing/storage/slots.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::storage {
@@ -51,8 +52,9 @@ void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
   });
   for (const auto& [name, wanted] : request.storages) {
     packet.paths[name] = wanted.path;
-    if (!wanted.others.empty()) {
-      packet.highest = std::max(packet.highest, wanted.others.rbegin()->first.value);
+    for (const auto& [other, host] : wanted.others) {
+      // A node with a higher id has no slot, and reports that itself.
+      if (other.value <= kHighestSlot) packet.highest = std::max(packet.highest, other.value);
     }
     const auto storage =
         storages_.try_emplace(name, Storage{wanted.path, HeartbeatTracker(now), std::nullopt})

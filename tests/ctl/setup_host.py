@@ -51,6 +51,20 @@ class SetupHost(unittest.TestCase):
             self.run_action("write_conf", "", text=f"totem {{\n\t{option}\n}}\n")
             self.assertEqual(conf.stat().st_mode & 0o777, mode)
 
+    def test_a_satellite_replaces_its_key_without_corosync(self):
+        (self.root / "usr/sbin/systemctl").symlink_to("/usr/bin/true")
+        self.run_action("become_satellite", "4")
+        stored = self.root / "etc/clusterd/satellite-id"
+        self.assertEqual((stored.read_text(), stored.stat().st_mode & 0o777), ("4\n", 0o644))
+        (self.root / "usr/sbin/corosync").unlink()
+        (self.root / "etc/corosync").mkdir()
+        (self.root / "etc/corosync/authkey").write_text("old")
+        self.run_action("stage_key", text="new")
+        self.run_action("switch_key", "3")
+        self.run_action("finish_key", "3")
+        self.assertEqual([(key.name, key.read_text()) for key in self.root.glob("etc/corosync/*")],
+                         [("authkey", "new")])
+
 
 if __name__ == "__main__":
     unittest.main()

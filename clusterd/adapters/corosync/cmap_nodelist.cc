@@ -122,16 +122,6 @@ Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
   return list;
 }
 
-Result<std::set<std::string>> read_link_addresses() {
-  const auto list = read_nodelist();
-  if (!list) return list.error();
-  std::set<std::string> addresses;
-  for (const auto& [id, node] : list.value().nodes) {
-    for (const auto& [link, address] : node.addresses) addresses.insert(address);
-  }
-  return addresses;
-}
-
 Result<Nodelist> read_nodelist() {
   const Cmap cmap;
   if (cmap.code() != CS_OK) {

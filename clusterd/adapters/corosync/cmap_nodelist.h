@@ -49,10 +49,6 @@ struct Nodelist {
 // Does the same on an open connection.
 [[nodiscard]] Result<Nodelist> read_nodelist(cmap_handle_t cmap);
 
-// Returns the address or host name of every link of every node in the running Corosync's nodelist.
-// Blocks like read_nodelist. Returns an error if Corosync does not run or has no nodelist.
-[[nodiscard]] Result<std::set<std::string>> read_link_addresses();
-
 // These return the value of a key. If it is missing or has another type, they return an empty
 // string or `otherwise`.
 [[nodiscard]] std::string string_at(cmap_handle_t cmap, const std::string& key);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/tool.h"
@@ -41,6 +42,13 @@ Result<std::string> resolve_link_address(const std::string& name, const std::str
   return Error{"cannot resolve the link address " + name + ": " + ::gai_strerror(status)};
 }
 
+Result<std::string> resolve_once(const LinkPath& path, const std::string& name,
+                                 const std::string& ip_version, const KnetLinks* before) {
+  const bool is_known = before != nullptr && before->endpoints.contains(path) &&
+                        before->endpoints.at(path).name == name;
+  return is_known ? before->endpoints.at(path).address : resolve_link_address(name, ip_version);
+}
+
 // Without a route, the link is down, and any value will do until the links are read again.
 std::uint32_t route_mtu(const std::string& address) {
   constexpr int kLargestFrame = 9216;
@@ -62,7 +70,7 @@ Result<std::string> read_knet_key(cmap_handle_t cmap) {
   if (path.empty()) {
     std::string inline_key = string_at(cmap, "totem.key");
     if (!inline_key.empty()) return inline_key;
-    path = "/etc/corosync/authkey";
+    return read_authkey();
   }
   auto key = read_file(path);
   if (!key) return key.error();
@@ -79,10 +87,7 @@ Status read_endpoints(cmap_handle_t cmap, const Nodelist& list, const KnetLinks*
   for (const auto& [id, node] : list.nodes) {
     for (const auto& [link, name] : node.addresses) {
       const LinkPath path{id, link};
-      const bool is_known = before != nullptr && before->endpoints.contains(path) &&
-                            before->endpoints.at(path).name == name;
-      const Result<std::string> address = is_known ? Result(before->endpoints.at(path).address)
-                                                   : resolve_link_address(name, ip_version);
+      const Result<std::string> address = resolve_once(path, name, ip_version, before);
       if (!address) return address.error();
       auto port = static_cast<std::uint16_t>(kFirstKnetPort + link);
       // Both calls leave their last argument unchanged if the key is missing.
@@ -95,6 +100,43 @@ Status read_endpoints(cmap_handle_t cmap, const Nodelist& list, const KnetLinks*
     }
   }
   return ok_status();
+}
+
+// Adds a node that this host does not reach through knet.
+Status add_listed_node(NodeId id, const std::string& name,
+                       const std::vector<std::string>& addresses, const std::string& ip_version,
+                       const KnetLinks* before, KnetLinks& links) {
+  links.names[id] = name;
+  for (std::size_t link = 0; link < addresses.size(); ++link) {
+    const LinkPath path{id, static_cast<std::uint8_t>(link)};
+    const Result<std::string> address = resolve_once(path, addresses[link], ip_version, before);
+    if (!address) return address.error();
+    links.endpoints[path] = {addresses[link], address.value()};
+    links.connected.insert(path);
+  }
+  return ok_status();
+}
+
+Result<KnetLinks> read_voters(bool on_satellite, const KnetLinks* before) {
+  if (!on_satellite) {
+    auto running = read_knet_links(before);
+    if (!running) return running.error();
+    if (!running.value()) return Error{"Corosync is not running"};
+    return *std::move(running).value();
+  }
+  const auto conf = read_corosync_conf();
+  if (!conf) return conf.error();
+  const auto key = read_authkey();
+  if (!key) return key.error();
+  KnetLinks links;
+  links.key = key.value();
+  for (const CorosyncNode& voter : conf.value().voters()) {
+    links.votes[NodeId(voter.id)] = 1;
+    const Status added = add_listed_node(NodeId(voter.id), voter.name, voter.addresses,
+                                         conf.value().value("totem.ip_version"), before, links);
+    if (!added) return added.error();
+  }
+  return links;
 }
 
 }  // namespace
@@ -112,7 +154,18 @@ sockaddr_storage socket_address(const std::string& address, std::uint16_t port) 
   return result;
 }
 
+std::string numeric_address(const sockaddr_storage& address) {
+  constexpr std::string_view kMappedIpv4 = "::ffff:";
+  char text[NI_MAXHOST] = {};  // stays empty after a failure
+  ::getnameinfo(reinterpret_cast<const sockaddr*>(&address), sizeof address, text, sizeof text,
+                nullptr, 0, NI_NUMERICHOST);
+  return text + (std::string_view(text).starts_with(kMappedIpv4) ? kMappedIpv4.size() : 0);
+}
+
 Result<std::string> read_corosync_key() {
+  const auto satellite = read_satellite_id();
+  if (!satellite) return satellite.error();
+  if (satellite.value()) return read_authkey();
   const Cmap cmap;
   if (cmap.code() != CS_OK) return corosync_error("libcmap: cannot connect", cmap.code());
   auto key = read_knet_key(cmap.get());
@@ -142,6 +195,43 @@ Result<std::optional<KnetLinks>> read_knet_links(const KnetLinks* before) {
   // A key also appears to be missing if Corosync has just exited.
   if (number_at(cmap.get(), "runtime.config.totem.token", 0) == 0) return not_running;
   return std::optional(std::move(links));
+}
+
+Result<KnetLinks> read_links_of_all_nodes(const KnetLinks* before) {
+  const auto self = read_satellite_id();
+  if (!self) return self.error();
+  const auto section = read_satellite_section();
+  if (!section) return section.error();
+  if (self.value() && !section.value().satellites.contains(*self.value())) {
+    return unlisted_satellite(*self.value());
+  }
+  auto voters = read_voters(self.value().has_value(), before);
+  if (!voters) return voters;
+  KnetLinks links = std::move(voters).value();
+  for (const auto& [id, listing] : section.value().satellites) {
+    const Status added = add_listed_node(id, listing.name, listing.addresses, "", before, links);
+    if (!added) return added.error();
+  }
+  return links;
+}
+
+Result<std::set<std::string>> read_link_addresses() {
+  const auto satellite = read_satellite_id();
+  if (!satellite) return satellite.error();
+  const auto conf = read_corosync_conf();
+  if (!conf) return conf.error();
+  std::set<std::string> addresses;
+  for (const CorosyncNode& node :
+       satellite.value() ? conf.value().all_nodes() : conf.value().satellites()) {
+    addresses.insert(node.addresses.begin(), node.addresses.end());
+  }
+  if (satellite.value()) return addresses;
+  const auto list = read_nodelist();
+  if (!list) return list.error();
+  for (const auto& [id, node] : list.value().nodes) {
+    for (const auto& [link, address] : node.addresses) addresses.insert(address);
+  }
+  return addresses;
 }
 
 // Corosync keeps both values, so that the next daemon can restore the configured one. A reload of

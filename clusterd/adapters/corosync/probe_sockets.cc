@@ -1,81 +1,18 @@
 #include "clusterd/adapters/corosync/probe_sockets.h"
 
 #include <fmt/core.h>
-#include <gnutls/crypto.h>
-#include <linux/filter.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 
-#include <algorithm>
 #include <array>
-#include <span>
 #include <utility>
 
-#include "clusterd/base/assert.h"
+#include "clusterd/adapters/corosync/sealed_datagram.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
 
 namespace clusterd::corosync {
 namespace {
-
-constexpr std::size_t kTagSize = 32;
-constexpr std::size_t kMarkSize = 8;
-
-std::string tag_of(std::string_view text, std::string_view key) {
-  std::string tag(kTagSize, '\0');
-  const int status = gnutls_hmac_fast(GNUTLS_MAC_SHA256, key.data(), key.size(), text.data(),
-                                      text.size(), tag.data());
-  CLUSTERD_ASSERT(status == 0);
-  return tag;
-}
-
-// Only a program that can capture the probes learns the mark. It does not replace the tag.
-std::string mark_of(std::string_view key) {
-  return tag_of(key, "clusterd probe mark").substr(0, kMarkSize);
-}
-
-bool attach_program(const Descriptor& socket, int option, std::span<sock_filter> code) {
-  const sock_fprog program{static_cast<std::uint16_t>(code.size()), code.data()};
-  return ::setsockopt(socket.get(), SOL_SOCKET, option, &program, sizeof program) == 0;
-}
-
-// Steers datagrams with the mark to the second socket of the port, and all others to the first. A
-// filter on a single socket would not do, because it counts its discards as overflows.
-bool steer_by_mark(const Descriptor& socket, std::string_view mark) {
-  const auto word = [&](std::size_t at) {
-    std::uint32_t value = 0;
-    for (const char byte : mark.substr(at, 4)) value = value << 8 | static_cast<std::uint8_t>(byte);
-    return value;
-  };
-  // A load beyond the end of the datagram returns 0; see socket(7), SO_ATTACH_REUSEPORT_CBPF.
-  std::array<sock_filter, 6> code{{{BPF_LD | BPF_W | BPF_ABS, 0, 0, 0},
-                                   {BPF_JMP | BPF_JEQ | BPF_K, 0, 3, word(0)},
-                                   {BPF_LD | BPF_W | BPF_ABS, 0, 0, 4},
-                                   {BPF_JMP | BPF_JEQ | BPF_K, 0, 1, word(4)},
-                                   {BPF_RET | BPF_K, 0, 0, 1},
-                                   {BPF_RET | BPF_K, 0, 0, 0}}};
-  return attach_program(socket, SO_ATTACH_REUSEPORT_CBPF, code);
-}
-
-// The default path MTU discovery stays on. A router that reports a lower MTU then causes
-// fragmentation, so that only a link that drops large packets silently counts as narrow.
-Result<Descriptor> open_probe_socket(const std::string& address, std::uint16_t port) {
-  const sockaddr_storage local = socket_address(address, port);
-  Descriptor socket(::socket(local.ss_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-  const auto set = [&](int level, int option, int value) {
-    return ::setsockopt(socket.get(), level, option, &value, sizeof value) == 0;
-  };
-  // The address may be missing while its interface is down. Only the same user can share the port.
-  if (!socket || !set(IPPROTO_IP, IP_FREEBIND, 1) || !set(SOL_SOCKET, SO_REUSEPORT, 1) ||
-      ::bind(socket.get(), reinterpret_cast<const sockaddr*>(&local), sizeof local) != 0) {
-    return system_error(fmt::format("cannot use UDP port {} of {}", port, address), errno);
-  }
-  // The defaults also work, but only for a few nodes. knet's own packets have the same priority.
-  set(SOL_SOCKET, SO_SNDBUFFORCE, 2 << 20);
-  set(SOL_SOCKET, SO_RCVBUFFORCE, 2 << 20);
-  set(SOL_SOCKET, SO_PRIORITY, 6);
-  return socket;
-}
 
 std::uint32_t dropped_datagrams(const Descriptor& socket) {
   std::array<std::uint32_t, SK_MEMINFO_VARS> counters{};
@@ -87,29 +24,20 @@ std::uint32_t dropped_datagrams(const Descriptor& socket) {
 }  // namespace
 
 std::string seal_probe(const LinkProbe& probe, std::string_view key) {
-  const std::string body = to_bytes(probe);
-  return mark_of(key) + tag_of(body, key) + to_bytes(body);
+  return seal_datagram(to_bytes(probe), key);
 }
 
 std::optional<LinkProbe> open_probe(std::string_view datagram, std::string_view key) {
-  if (datagram.size() < kMarkSize + kTagSize || !datagram.starts_with(mark_of(key))) {
-    return std::nullopt;
-  }
-  datagram.remove_prefix(kMarkSize);
-  std::string body;
-  Reader sealed(datagram.substr(kTagSize));
-  sealed.read(body);
-  if (!sealed.ok() || gnutls_memcmp(tag_of(body, key).data(), datagram.data(), kTagSize) != 0) {
-    return std::nullopt;
-  }
+  const auto body = open_datagram(datagram, key);
+  if (!body) return std::nullopt;
   LinkProbe probe;
-  Reader reader(body);  // a later version may append members
+  Reader reader(*body);  // a later version may append members
   reader.read(probe);
   return reader.ok() ? std::optional(std::move(probe)) : std::nullopt;
 }
 
 Status ProbeSockets::configure(const KnetLinks& links) {
-  const std::string key = tag_of(links.key, "clusterd link probe");
+  const std::string key = derive_key(links.key, "clusterd link probe");
   if (std::exchange(key_, key) != key) sockets_.clear();  // they have the old mark
   peers_.clear();
   std::erase_if(sockets_, [&](const auto& socket) {
@@ -132,9 +60,7 @@ Status ProbeSockets::open(std::uint8_t link, const std::string& address) {
   if (!sink) return sink.error();
   auto socket = open_probe_socket(address, port_);
   if (!socket) return socket.error();
-  std::array<sock_filter, 1> discard{{{BPF_RET | BPF_K, 0, 0, 0}}};
-  if (!attach_program(sink.value(), SO_ATTACH_FILTER, discard) ||
-      !steer_by_mark(socket.value(), mark_of(key_))) {
+  if (!accept_only_marked(sink.value(), {}) || !steer_by_mark(socket.value(), key_)) {
     return system_error(fmt::format("cannot filter UDP port {} of {}", port_, address), errno);
   }
   sockets_[link] = {address, std::move(sink).value(), std::move(socket).value()};

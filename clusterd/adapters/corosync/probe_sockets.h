@@ -1,7 +1,5 @@
-// ProbeSockets sends and receives link probes on one UDP port of each Corosync link. A probe is
-// authenticated with HMAC-SHA256 and a key that is derived from Corosync's. It also begins with a
-// secret mark, and the kernel discards datagrams without that mark before they can displace a probe
-// (decision 0122). No call blocks.
+// ProbeSockets sends and receives link probes on one UDP port of each Corosync link, as sealed
+// datagrams. No call blocks.
 #pragma once
 
 #include <cstdint>

@@ -13,14 +13,14 @@ namespace {
 
 constexpr int kBacklog = 128;
 
+}  // namespace
+
 int port_of(const sockaddr_storage& address) {
   if (address.ss_family == AF_INET6) {
     return ntohs(reinterpret_cast<const sockaddr_in6&>(address).sin6_port);
   }
   return ntohs(reinterpret_cast<const sockaddr_in&>(address).sin_port);
 }
-
-}  // namespace
 
 Result<Listening> listen_at(const std::string& where) {
   const std::size_t colon = where.rfind(':');

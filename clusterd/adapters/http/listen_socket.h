@@ -1,6 +1,8 @@
 // Creates a listening TCP socket from an address in the settings.
 #pragma once
 
+#include <sys/socket.h>
+
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -19,5 +21,8 @@ struct Listening {
 [[nodiscard]] Result<Listening> listen_at(const std::string& where);
 // Does the same for `port` on all IPv4 and IPv6 addresses.
 [[nodiscard]] Result<Listening> listen_on_all(int port);
+
+// Returns the port of an IPv4 or IPv6 address.
+[[nodiscard]] int port_of(const sockaddr_storage& address);
 
 }  // namespace clusterd::http

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/cluster/forecast.h"
@@ -43,13 +44,22 @@ ControlReply command_each_node(const Options& options, NodeCommand request,
   return total;
 }
 
+// Returns nullopt if the id is unknown.
+std::optional<NodeId> local_node_id() {
+  const auto satellite = corosync::read_satellite_id();
+  if (!satellite) return std::nullopt;
+  if (satellite.value()) return satellite.value();
+  const auto settings = corosync::read_corosync_settings();
+  return settings ? std::optional(settings.value().self) : std::nullopt;
+}
+
 // Returns the name of this host's node, or an empty string if it is unknown.
 std::string local_node_name(const Options& options) {
-  const auto corosync = corosync::read_corosync_settings();
+  const auto self = local_node_id();
   const auto fetched = fetch_status(options);
   const auto* status = std::get_if<StatusReport>(&fetched);
-  if (!corosync || status == nullptr) return "";
-  const auto node = std::ranges::find(status->nodes, corosync.value().self, &NodeReport::id);
+  if (!self || status == nullptr) return "";
+  const auto node = std::ranges::find(status->nodes, *self, &NodeReport::id);
   return node == status->nodes.end() ? "" : node->name;
 }
 

@@ -15,6 +15,7 @@
 #include "clusterd/ctl/drill/drill_report.h"
 #include "clusterd/ctl/drill/fence_steps.h"
 #include "clusterd/ctl/drill/vm_steps.h"
+#include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_drill.h"
@@ -124,6 +125,13 @@ class Drill {
               .fallback = declared.fencing.empty() ? FenceMethod{} : declared.fencing.front(),
               .needs_watchdog = given_.by.contains("watchdog"),
               .risk = {.spends_reserve = given_.spend_reserve}};
+    const NodeReport* report = setup::status_of_node(summary_.status, node);
+    if (report == nullptr || report->kind == NodeKind::voter) return std::nullopt;
+    if (fence_->needs_watchdog) {
+      return notice::drill_fence_rejected(node, notice::drill_satellite_has_no_watchdog());
+    }
+    std::erase(fence_->methods, FenceMethod{});  // the empty method is the watchdog
+    if (fence_->methods.empty()) return notice::drill_no_fence_method(node);
     return std::nullopt;
   }
 
@@ -294,6 +302,7 @@ int begin_drill(const Options& options, const DrillArguments& given) {
 }
 
 int run_drill(const Options& options, DrillArguments given) {
+  if (const auto obstacle = setup::reject_on_satellite()) return reject(options, *obstacle);
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
   const DrillReport& drill = std::get<StatusReport>(fetched).drill;

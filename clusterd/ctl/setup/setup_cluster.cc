@@ -28,7 +28,7 @@ bool describes(const CorosyncConf& conf, const ClusterRequest& request, const Ta
   };
   return conf.lists_nodes() && conf.value("totem.cluster_name") == request.name &&
          (!request.token_ms || conf.value("totem.token") == std::to_string(*request.token_ms)) &&
-         conf.nodes().size() == hosts.size() && std::all_of(hosts.begin(), hosts.end(), is_listed);
+         conf.voters().size() == hosts.size() && std::all_of(hosts.begin(), hosts.end(), is_listed);
 }
 
 // The daemon rejects `init` if any node already has a cluster, so a repetition is harmless.
@@ -85,6 +85,10 @@ Plan plan_cluster(const Options& options, const ClusterRequest& request) {
   if (!request.quorum_node.empty()) {
     auto host = inspect_argument(plan, request.quorum_node, true);
     if (host) hosts.push_back(std::move(*host));
+  }
+  const auto lists_satellites = [](const Target& host) { return !host.conf.satellites().empty(); };
+  if (const auto host = std::ranges::find_if(hosts, lists_satellites); host != hosts.end()) {
+    plan.reject(notice::setup_cluster_has_satellites(host->destination));
   }
   std::optional<Target> server;
   if (!request.qdevice.empty()) server = inspect_qnetd(plan, request.qdevice, request.name);

@@ -50,12 +50,14 @@ Status run_everywhere(const Targets& hosts, const std::string& action) {
 
 // A reload makes every node of the ring read its own file, so it must wait until all files are
 // equal. Until then a failure is undone, unless an earlier command may have reloaded already.
+// The satellites come first, which keeps that wait as short as without them.
 Status switch_corosync_key(const Targets& members, bool may_be_in_use) {
+  const Targets voters = of_kind(members, NodeKind::voter);
   Targets touched;
-  for (const Target& host : members) {
+  for (const Target& host : satellites_first(members)) {
     touched.push_back(host);
     const Status switched =
-        run_step(host, {"switch_key", may_be_in_use ? "" : std::to_string(members.size())});
+        run_step(host, {"switch_key", may_be_in_use ? "" : std::to_string(voters.size())});
     if (switched) continue;
     Error error = switched.error().in(host.node.name);
     if (may_be_in_use) return error;
@@ -65,7 +67,7 @@ Status switch_corosync_key(const Targets& members, bool may_be_in_use) {
     return error;
   }
   // One reload would miss a node that is outside the ring.
-  return run_everywhere(members, "reload_key");
+  return run_everywhere(voters, "reload_key");
 }
 
 // Delays Ctrl+C and the loss of the terminal until `work` has returned.
@@ -81,16 +83,15 @@ Status without_interruption(const std::function<Status()>& work) {
   return status;
 }
 
-// Inspects all nodes, and adds a rejection if an addition or a removal is unfinished.
-Targets inspect_equal_members(Plan& plan) {
-  Targets members = inspect_members(plan);
+// Adds a rejection if an addition or a removal is unfinished.
+void check_equal_members(Plan& plan, const Targets& members) {
   if (!plan.rejected()) edit_conf(plan, members, [](const CorosyncConf& conf) { return conf; });
-  return members;
 }
 
 Plan plan_key(const Options& options) {
   Plan plan;
-  const Targets members = inspect_equal_members(plan);
+  const Targets members = inspect_live_members(plan, options);
+  check_equal_members(plan, members);
   if (plan.rejected()) return plan;
   if (const auto obstacle = key_obstacle(members)) plan.reject(*obstacle);
   // A node that has restarted with the other key can rejoin only when the switch is complete.
@@ -104,7 +105,8 @@ Plan plan_key(const Options& options) {
 
 Plan plan_certificates() {
   Plan plan;
-  const Targets members = inspect_equal_members(plan);
+  const Targets members = inspect_members(plan);
+  check_equal_members(plan, members);
   if (plan.rejected()) return plan;
   if (const auto obstacle = certificate_obstacle(members)) plan.reject(*obstacle);
   add_certificate_replacement(plan, members);
@@ -124,13 +126,14 @@ bool has_next_authority(const Targets& members) {
   return host_with(members, "next-authority") != nullptr;
 }
 
-std::optional<Notice> key_obstacle(const Targets& members) {
-  const CorosyncConf& conf = members.front().conf;
+bool uses_authkey(const CorosyncConf& conf) {
   const std::string hash = conf.value("totem.crypto_hash");
   const bool authenticates = hash.empty() ? conf.value("totem.secauth") == "on" : hash != "none";
-  if (!authenticates || !conf.value("totem.key").empty() || !conf.value("totem.keyfile").empty()) {
-    return notice::keys_no_authkey();
-  }
+  return authenticates && conf.value("totem.key").empty() && conf.value("totem.keyfile").empty();
+}
+
+std::optional<Notice> key_obstacle(const Targets& members) {
+  if (!uses_authkey(members.front().conf)) return notice::keys_no_authkey();
   if (has_next_key(members)) return std::nullopt;
   for (const Target& host : members) {
     // One place remains for a removal that first completes an unfinished replacement.
@@ -162,9 +165,9 @@ void add_key_replacement(Plan& plan, const Targets& members, bool may_resume) {
   plan.add(notice::keys_step_switch_key(), [=] {
     return without_interruption([&] { return switch_corosync_key(members, may_be_in_use); });
   });
+  const std::string voters = std::to_string(of_kind(members, NodeKind::voter).size());
   for (const Target& host : members) {
-    plan.add(notice::keys_step_finish_key(host.node.name), host,
-             {"finish_key", std::to_string(members.size())});
+    plan.add(notice::keys_step_finish_key(host.node.name), host, {"finish_key", voters});
   }
 }
 

@@ -15,13 +15,17 @@ namespace clusterd::ctl::setup {
 [[nodiscard]] bool has_next_key(const Targets& members);
 [[nodiscard]] bool has_next_authority(const Targets& members);
 
+// Returns whether Corosync authenticates its messages with /etc/corosync/authkey.
+[[nodiscard]] bool uses_authkey(const CorosyncConf& conf);
+
 // These return why the replacement is impossible, or nullopt. `members` must not be empty.
 [[nodiscard]] std::optional<Notice> key_obstacle(const Targets& members);
 [[nodiscard]] std::optional<Notice> certificate_obstacle(const Targets& members);
 
 // These add the steps that complete an unfinished replacement, or else carry out a new one.
-// `members` must include every host that runs Corosync by then. With `may_resume` false, earlier
-// steps of the plan have completed any unfinished replacement.
+// `members` must include every host that runs Corosync by then, and every satellite that is not
+// confirmed dead. With `may_resume` false, earlier steps of the plan have completed any unfinished
+// replacement.
 void add_key_replacement(Plan& plan, const Targets& members, bool may_resume = true);
 void add_certificate_replacement(Plan& plan, const Targets& nodes);
 

@@ -4,17 +4,18 @@
 #include <algorithm>
 #include <fstream>
 
-#include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
 #include "clusterd/ctl/setup/setup.h"
 #include "clusterd/ctl/setup/setup_keys.h"
 #include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/setup/setup_qdevice.h"
+#include "clusterd/ctl/setup/setup_satellites.h"
 #include "clusterd/ctl/setup/setup_watchdog.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/keys.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
@@ -26,68 +27,110 @@ StatusReport check_members(Plan& plan, const Options& options, const Targets& me
   for (const char* key : {"quorum.expected_votes", "totem.keyfile"}) {
     if (!members.front().conf.value(key).empty()) plan.reject(notice::setup_custom_quorum(key));
   }
-  check_qdevice(plan, members);
+  check_qdevice(plan, of_kind(members, NodeKind::voter));
   return status;
 }
 
-// The last member makes Corosync reload the file on all nodes.
+// The last voter makes Corosync reload the file on all voters.
 void add_reload(Plan& plan, const Targets& members, const CorosyncConf& conf) {
-  for (const Target& member : members) {
+  const Targets ordered = satellites_first(members);
+  for (const Target& member : ordered) {
     plan.add(notice::setup_step_write_conf(member.node.name), member,
-             {"write_conf", member.conf_digest, &member == &members.back() ? "reload" : ""},
+             {"write_conf", member.conf_digest, &member == &ordered.back() ? "reload" : ""},
              conf.text());
   }
 }
 
-Plan plan_addition(const Options& options, const std::string& argument, bool is_quorum_node,
-                   const std::string& watchdog) {
+struct NodeAddition {
+  std::string host;
+  std::string watchdog;
+  bool is_quorum_node = false;
+  bool is_satellite = false;
+};
+
+// The node is already listed after an interruption, and if its host was reinstalled.
+void adopt_listing(Plan& plan, Target& host, const CorosyncConf& conf) {
+  const auto listed = conf.node(host.node.name);
+  if (!listed) return;
+  if (listed->kind != host.node.kind) {
+    plan.reject(notice::setup_node_has_other_kind(listed->name, name_of(listed->kind)));
+  }
+  if (!host.node.addresses.empty() && host.node.addresses != listed->addresses) {
+    plan.reject(notice::setup_node_listed(listed->name, listed->addresses));
+  }
+  host.node = *listed;
+}
+
+// Adds the steps after which the host has the keys of `source`, and `conf`.
+void add_host_files(Plan& plan, const Target& host, const Target& source, bool certificates,
+                    const CorosyncConf& conf) {
+  std::vector<std::string> keys{"etc/clusterd/secrets"};
+  if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
+  // Stopped VMs and pairings may still be encrypted with a key from before a replacement.
+  if (source.firmware_keys != 0) keys.emplace_back("var/lib/clusterd/firmware/keys");
+  if (is_satellite_of(host, conf)) {
+    return add_satellite_update(plan, host, source, keys, certificates, conf);
+  }
+  if (host.conf.is_unconfigured()) {
+    if (!certificates) plan.note(notice::setup_certificates_skipped());
+    keys.insert(keys.begin(), "etc/corosync/authkey");
+    add_configuration(plan, host, source, keys, certificates, conf);
+  } else if (!plan.rejected() && host.key_digest != source.key_digest) {
+    plan.reject(notice::setup_nodes_differ(source.node.name, host.node.name));
+  }
+}
+
+Plan plan_addition(const Options& options, const NodeAddition& request) {
   Plan plan;
-  auto host = inspect_argument(plan, argument, is_quorum_node);
+  if (const auto rejection = reject_on_satellite()) {
+    plan.reject(*rejection);
+    return plan;
+  }
+  auto host = inspect_argument(plan, request.host, request.is_quorum_node);
   if (!host) return plan;
+  if (request.is_satellite) host->node.kind = NodeKind::satellite;
   const std::string name = host->node.name;
-  const Targets members = inspect_members(plan, name);
+  const Targets members = inspect_live_members(plan, options, name);
   if (members.empty() && !plan.rejected()) plan.reject(notice::setup_same_host(name, "this node"));
   if (plan.rejected()) return plan;
-  check_members(plan, options, members);
+  const StatusReport status = check_members(plan, options, members);
   if (has_next_key(members)) plan.reject(notice::keys_unfinished("replace-key"));
   if (has_next_authority(members)) plan.reject(notice::keys_unfinished("replace-certificates"));
+  const CorosyncConf& current = members.front().conf;
+  if (request.is_satellite && !plan.rejected()) {
+    for (const Notice& cause : satellite_obstacles(*host, current, status)) plan.reject(cause);
+  }
   // A quorum node has no migration certificates to pass on.
   const Target& source = *std::ranges::min_element(members, {}, &Target::is_quorum_node);
-  if (host->addresses.contains(source.conf.value("quorum.device.net.host"))) {
+  if (host->addresses.contains(current.value("quorum.device.net.host"))) {
     plan.reject(notice::setup_qdevice_as_node(name));
   }
-  // The node is already listed after an interruption, and if its host was reinstalled.
-  if (const auto listed = source.conf.node(name)) {
-    const auto& given = host->node.addresses;
-    if (!given.empty() && given != listed->addresses) {
-      plan.reject(notice::setup_node_listed(name, listed->addresses));
-    }
-    host->node = *listed;
-  }
+  adopt_listing(plan, *host, current);
   choose_addresses(plan, *host, members);
   if (plan.rejected()) return plan;
-  Targets all = members;
-  all.push_back(*host);
-  check_distinct(plan, all);
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.with_node(host->node); });
-  check_available(plan, *host, conf);
-  add_watchdogs(plan, options, all, conf, watchdog);
+  host->node.id = conf.node(name)->id;
+  Targets all = members;
+  all.push_back(*host);
+  const Targets listed = with_skipped_satellites(all, conf);
+  check_distinct(plan, listed);
+  if (!is_satellite_of(*host, conf)) check_available(plan, *host, conf);
+  if (!request.is_satellite) add_watchdogs(plan, options, all, conf, request.watchdog);
   const bool certificates =
       source.features.contains("authority") && !host->features.contains("other-certificates");
-  add_libvirt_filter(plan, all, certificates);
-  if (host->conf.is_unconfigured()) {
-    if (!certificates) plan.note(notice::setup_certificates_skipped());
-    std::vector<std::string> keys{"etc/corosync/authkey", "etc/clusterd/secrets"};
-    if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
-    // Stopped VMs and pairings may still be encrypted with a key from before a replacement.
-    if (source.firmware_keys != 0) keys.emplace_back("var/lib/clusterd/firmware/keys");
-    add_configuration(plan, *host, source, keys, certificates, conf);
-  } else if (!plan.rejected() && host->key_digest != source.key_digest) {
-    plan.reject(notice::setup_nodes_differ(source.node.name, name));
+  add_libvirt_filter(plan, listed, certificates);
+  add_host_files(plan, *host, source, certificates, conf);
+  // The voters probe a satellite as soon as one of them lists it.
+  if (request.is_satellite) {
+    plan.add(notice::setup_step_beacon(name), *host, {"start_beacon"});
   }
   add_reload(plan, members, conf);
-  add_start(plan, {*host}, conf);
+  if (request.is_satellite) {
+    plan.add(notice::setup_step_start(name, "clusterd"), *host, {"start_clusterd"});
+  } else {
+    add_start(plan, {*host}, conf);
+  }
   plan.add(notice::setup_step_join(name), [=] { return retry([&] { return has_joined(*host); }); });
   plan.set_outcome(conf, all);
   plan.note(notice::setup_node_added(name));
@@ -134,21 +177,6 @@ Status confirm_departure(const Options& options, const std::string& name) {
   });
 }
 
-ControlReply review_deletion(const Options& options, const std::string& name) {
-  ApplyConfiguration request;
-  request.deletions.insert({ConfigSection::nodes, name});
-  request.dry_run = true;
-  return send_request(options, request);
-}
-
-// After a clean shutdown, a node remains `offline` when it is confirmed dead. The daemon allows its
-// deletion only after that confirmation.
-bool is_deletable(const Options& options, const std::string& name) {
-  const ControlReply reply = review_deletion(options, name);
-  return reply.code == ReplyCode::done &&
-         !contains_error(Json::parse(reply.payload).at("findings"));
-}
-
 // The deletion comes late, so anything else that prevents it must be found before the first step.
 void check_deletion(Plan& plan, const Options& options, const std::string& name) {
   const ControlReply reply = review_deletion(options, name);
@@ -173,8 +201,7 @@ void add_departure(Plan& plan, const Options& options, const StatusReport& statu
   const std::string name = node.name;
   const NodeReport* entry = status_of_node(status, name);
   const NodeStatus state = state_of_node(status, name);
-  const bool is_gone = entry == nullptr || state == NodeStatus::dead ||
-                       (state == NodeStatus::offline && is_deletable(options, name));
+  const bool is_gone = entry == nullptr || is_confirmed_dead(options, *entry);
   if (!is_gone && !is_member_state(state) && (state != NodeStatus::offline || entry->vms != 0)) {
     return plan.reject(notice::setup_remove_not_dead(name, name_of(state)));
   }
@@ -236,7 +263,7 @@ void note_known_secrets(Plan& plan, const Options& options, const StatusReport& 
 
 Plan plan_removal(const Options& options, const std::string& name) {
   Plan plan;
-  const Targets members = inspect_members(plan, name);
+  const Targets members = inspect_live_members(plan, options, name);
   std::string own_id;
   std::getline(std::ifstream("/etc/machine-id"), own_id);
   const auto is_self = [&](const Target& member) { return member.machine_id == own_id; };
@@ -253,11 +280,15 @@ Plan plan_removal(const Options& options, const std::string& name) {
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.without_node(name); });
   const NodeReport* entry = status_of_node(status, name);
-  if (conf.has_qdevice() && members.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
-  // The last member is the last to receive the new file.
-  const auto listed = members.back().conf.node(name);
+  const Targets voters = of_kind(members, NodeKind::voter);
+  if (conf.has_qdevice() && voters.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
+  // The last voter is the last to receive the new file.
+  const auto listed = voters.back().conf.node(name);
+  if (listed && listed->kind == NodeKind::voter && lacks_voters_for_satellites(conf)) {
+    plan.reject(notice::setup_remove_needed_voter(name));
+  }
   if (listed) {
-    add_departure(plan, options, status, *listed, conf, members.back().key_digest);
+    add_departure(plan, options, status, *listed, conf, voters.back().key_digest);
   } else if (const auto unknown = check_known_names(options, "", name)) {
     // The status omits a node whose removal is complete, but the history still has it.
     for (const Notice& cause : unknown->notices) plan.reject(cause);
@@ -266,7 +297,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   // replacement, so another replacement follows.
   if (has_next_key(members)) add_key_replacement(plan, members);
   if (listed && has_next_authority(members)) add_certificate_replacement(plan, members);
-  add_libvirt_filter(plan, members, false);
+  add_libvirt_filter(plan, with_skipped_satellites(members, conf), false);
   add_reload(plan, members, conf);
   if (entry != nullptr && entry->declared) {
     check_deletion(plan, options, name);
@@ -276,7 +307,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
   const auto arms = [](const Target& member) { return member.watchdog.arm == true; };
-  if (members.size() < 3 && std::ranges::any_of(members, arms)) {
+  if (voters.size() < 3 && std::ranges::any_of(voters, arms)) {
     plan.inform(notice::setup_watchdog_few_nodes());
   }
   add_revocation(plan, members, !listed && has_next_key(members));
@@ -291,22 +322,23 @@ Plan plan_removal(const Options& options, const std::string& name) {
 namespace clusterd::ctl {
 
 Command node_add_command() {
-  static std::string host;
-  static std::string watchdog;
-  static bool is_quorum_node = false;
+  static setup::NodeAddition request;
   static bool dry_run = false;
   return {"add",
           "Join a host to this cluster, over SSH",
           {{.name = "host",
-            .target = &host,
+            .target = &request.host,
             .help = "The host as HOST, or as HOST=ADDRESS,ADDRESS to choose its Corosync links",
             .required = true},
-           {"--quorum-node", &is_quorum_node, "The host has no libvirt, and only votes"},
-           setup::watchdog_option(&watchdog),
+           {"--quorum-node", &request.is_quorum_node, "The host has no libvirt, and only votes"},
+           setup::watchdog_option(&request.watchdog),
+           {.name = "--satellite",
+            .target = &request.is_satellite,
+            .help = "The host runs VMs without Corosync, and does not vote",
+            .excludes = {"--quorum-node", "--watchdog"}},
            {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
           [](const Options& options) {
-            return setup::plan_addition(setup::for_planning(options, dry_run), host, is_quorum_node,
-                                        watchdog)
+            return setup::plan_addition(setup::for_planning(options, dry_run), request)
                 .run(options, dry_run);
           }};
 }

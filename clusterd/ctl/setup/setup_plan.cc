@@ -12,11 +12,14 @@
 #include <sstream>
 #include <thread>
 
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/ssh.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/satellites.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
@@ -283,6 +286,37 @@ Targets vm_hosts(Targets nodes) {
   return nodes;
 }
 
+Targets of_kind(Targets nodes, NodeKind kind) {
+  std::erase_if(nodes, [&](const Target& host) { return host.node.kind != kind; });
+  return nodes;
+}
+
+Targets satellites_first(Targets nodes) {
+  std::stable_partition(nodes.begin(), nodes.end(),
+                        [](const Target& host) { return host.node.kind == NodeKind::satellite; });
+  return nodes;
+}
+
+Targets with_skipped_satellites(Targets nodes, const CorosyncConf& conf) {
+  for (const CorosyncNode& listed : conf.satellites()) {
+    const auto is_it = [&](const Target& host) { return host.node.name == listed.name; };
+    if (std::ranges::any_of(nodes, is_it)) continue;
+    Target& skipped = nodes.emplace_back();
+    skipped.destination = skipped.machine_id = listed.name;
+    skipped.node = listed;
+    skipped.addresses.insert(listed.addresses.begin(), listed.addresses.end());
+    skipped.conf = conf;
+  }
+  return nodes;
+}
+
+std::optional<Notice> reject_on_satellite() {
+  const auto id = corosync::read_satellite_id();
+  if (!id) return notice::setup_host_unusable("this host", id.error().message);
+  if (id.value()) return notice::satellite_takes_no_commands();
+  return std::nullopt;
+}
+
 std::variant<Target, Notice> inspect_node(const CorosyncNode& node) {
   const std::string& first = node.addresses.front();
   auto inspected = inspect(node.name);
@@ -301,15 +335,19 @@ std::variant<Target, Notice> inspect_node(const CorosyncNode& node) {
   return host;
 }
 
-Targets inspect_members(Plan& plan, const std::string& except) {
+Targets inspect_members(Plan& plan, const std::set<std::string>& except) {
+  if (const auto rejection = reject_on_satellite()) {
+    plan.reject(*rejection);
+    return {};
+  }
   const CorosyncConf conf = CorosyncConf::of_this_host();
   if (!conf.lists_nodes()) {
     plan.reject(notice::setup_no_cluster());
     return {};
   }
   Targets members;
-  for (const CorosyncNode& node : conf.nodes()) {
-    if (node.name == except) continue;
+  for (const CorosyncNode& node : conf.all_nodes()) {
+    if (except.contains(node.name)) continue;
     const auto inspected = inspect_node(node);
     if (const auto* failure = std::get_if<Notice>(&inspected)) {
       plan.reject(*failure);
@@ -322,6 +360,43 @@ Targets inspect_members(Plan& plan, const std::string& except) {
     }
   }
   return members;
+}
+
+// A dead satellite runs no VM. If it returns after the key was replaced, it cannot attach.
+Targets inspect_live_members(Plan& plan, const Options& options, const std::string& except) {
+  std::set<std::string> skipped{except};
+  const auto satellites = CorosyncConf::of_this_host().satellites();
+  if (satellites.empty()) return inspect_members(plan, skipped);
+  // Without a current status, every satellite must be reachable.
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  if (status == nullptr || !status->synced) return inspect_members(plan, skipped);
+  for (const CorosyncNode& satellite : satellites) {
+    const NodeReport* node = status_of_node(*status, satellite.name);
+    if (satellite.name == except || node == nullptr) continue;
+    // Only the review of a declaration reveals whether an offline node is dead.
+    if (!node->declared && node->state != NodeStatus::dead) continue;
+    if (!is_confirmed_dead(options, *node)) continue;
+    skipped.insert(satellite.name);
+    plan.inform(notice::setup_satellite_skipped(satellite.name));
+  }
+  return inspect_members(plan, skipped);
+}
+
+ControlReply review_deletion(const Options& options, const std::string& name) {
+  ApplyConfiguration request;
+  request.deletions.insert({ConfigSection::nodes, name});
+  request.dry_run = true;
+  return send_request(options, request);
+}
+
+// After a clean shutdown, a node remains `offline` when it is confirmed dead. The daemon allows its
+// deletion only after that confirmation.
+bool is_confirmed_dead(const Options& options, const NodeReport& node) {
+  if (node.state != NodeStatus::offline) return node.state == NodeStatus::dead;
+  const ControlReply reply = review_deletion(options, node.name);
+  return reply.code == ReplyCode::done &&
+         !contains_error(Json::parse(reply.payload).at("findings"));
 }
 
 const NodeReport* status_of_node(const StatusReport& status, const std::string& name) {
@@ -364,8 +439,11 @@ CorosyncConf edit_conf(Plan& plan, const Targets& members,
     const bool has_key =
         member.key_digest == first.key_digest ||
         (member.features.contains("next-key") && first.features.contains("next-key"));
-    if (edit(member.conf).text() == conf.text() && has_key) continue;
-    plan.reject(notice::setup_nodes_differ(first.node.name, member.node.name));
+    if (member.node.kind == NodeKind::satellite) {
+      if (!has_key) plan.reject(notice::setup_satellite_outdated(member.node.name));
+    } else if (!has_key || edit(member.conf).text() != conf.text()) {
+      plan.reject(notice::setup_nodes_differ(first.node.name, member.node.name));
+    }
   }
   return conf;
 }
@@ -409,6 +487,9 @@ void check_available(Plan& plan, const Target& host, const CorosyncConf& conf) {
   if (conf.has_qdevice() && !host.features.contains("qdevice")) {
     plan.reject(notice::setup_qdevice_missing(host.destination));
   }
+  if (host.node.kind == NodeKind::voter && host.features.contains("satellite")) {
+    plan.reject(notice::setup_host_is_satellite(host.destination));
+  }
   if (!host.manager.empty()) {
     plan.reject(notice::setup_other_manager(host.destination, host.manager));
   } else if (host.conf.is_unconfigured()) {
@@ -434,24 +515,31 @@ void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates) {
   }
 }
 
+void add_key_copy(Plan& plan, const Target& host, const Target& source,
+                  const std::vector<std::string>& keys) {
+  plan.add(notice::setup_step_copy_keys(host.node.name, source.node.name), [=]() -> Status {
+    std::vector<std::string> action = keys;
+    action.insert(action.begin(), "export_keys");
+    const auto archive = run_action(source, action);
+    if (!archive) return archive.error();
+    return run_step(host, {"import_keys"}, archive.value());
+  });
+}
+
 void add_configuration(Plan& plan, const Target& host, const Target& source,
                        const std::vector<std::string>& keys, bool certificates,
                        const CorosyncConf& conf) {
   const std::string& name = host.node.name;
-  if (name != source.node.name) {
-    plan.add(notice::setup_step_copy_keys(name, source.node.name), [=]() -> Status {
-      std::vector<std::string> action = keys;
-      action.insert(action.begin(), "export_keys");
-      const auto archive = run_action(source, action);
-      if (!archive) return archive.error();
-      return run_step(host, {"import_keys"}, archive.value());
-    });
-  }
+  if (name != source.node.name) add_key_copy(plan, host, source, keys);
   if (host.is_quorum_node) {
     plan.add(notice::setup_step_quorum_node(name), host, {"disable_libvirt"});
     plan.note(notice::setup_quorum_node_role(name));
   } else if (certificates) {
     plan.add(notice::setup_step_migration(name), host, {"enable_migration", name});
+  }
+  if (host.node.kind == NodeKind::satellite) {
+    plan.add(notice::setup_step_satellite(name), host,
+             {"become_satellite", std::to_string(host.node.id)});
   }
   plan.add(notice::setup_step_write_conf(name), host, {"write_conf", host.conf_digest, "stop"},
            conf.text());
@@ -465,7 +553,7 @@ void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf) {
   }
   for (const Target& host : hosts) {
     plan.add(notice::setup_step_start(host.node.name, "clusterd"), host,
-             {"start_clusterd", std::to_string(conf.nodes().size())});
+             {"start_clusterd", std::to_string(conf.voters().size())});
   }
 }
 

@@ -8,11 +8,14 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/adapters/corosync/corosync_conf.h"
 #include "clusterd/base/result.h"
 #include "clusterd/ctl/core/session.h"
-#include "clusterd/ctl/setup/corosync_conf.h"
 
 namespace clusterd::ctl::setup {
+
+using corosync::CorosyncConf;
+using corosync::CorosyncNode;
 
 // A host as it was before the first change.
 struct Target {
@@ -105,13 +108,36 @@ void read_inspection(Target& host, const std::string& output);
 // Returns the nodes that are not quorum nodes.
 [[nodiscard]] Targets vm_hosts(Targets nodes);
 
+// Returns the nodes of one kind.
+[[nodiscard]] Targets of_kind(Targets nodes, NodeKind kind);
+
+// Returns the nodes with the satellites before the voters, and otherwise in the same order.
+[[nodiscard]] Targets satellites_first(Targets nodes);
+
+// Returns `nodes`, followed by an entry for each other satellite of `conf`. Such an entry has only
+// the listed name and addresses, and no action may run on it.
+[[nodiscard]] Targets with_skipped_satellites(Targets nodes, const CorosyncConf& conf);
+
+// Returns a rejection if this host is a satellite, or if its kind cannot be read.
+[[nodiscard]] std::optional<Notice> reject_on_satellite();
+
 // Inspects a node of corosync.conf, which it reaches by its name or else by its first address.
 // Returns a rejection if that fails or reaches another host.
 [[nodiscard]] std::variant<Target, Notice> inspect_node(const CorosyncNode& node);
 
 // Inspects all nodes of this host's corosync.conf but `except`, and adds a rejection for each
-// failure.
-[[nodiscard]] Targets inspect_members(Plan& plan, const std::string& except = "");
+// failure. The voters come first. Only adds a rejection if this host is a satellite.
+[[nodiscard]] Targets inspect_members(Plan& plan, const std::set<std::string>& except = {});
+
+// The same, but also skips the satellites that are confirmed dead, with a note for each.
+[[nodiscard]] Targets inspect_live_members(Plan& plan, const Options& options,
+                                           const std::string& except = "");
+
+// Returns the daemon's reply to a dry run that deletes the declaration of the node.
+[[nodiscard]] ControlReply review_deletion(const Options& options, const std::string& name);
+
+// Returns whether the node is known to be confirmed dead. May query the daemon.
+[[nodiscard]] bool is_confirmed_dead(const Options& options, const NodeReport& node);
 
 // These return the node's entry in the status or nullptr, and its state or `unknown`.
 [[nodiscard]] const NodeReport* status_of_node(const StatusReport& status, const std::string& name);
@@ -122,8 +148,9 @@ void read_inspection(Target& host, const std::string& output);
 // Returns the status. Adds a rejection unless it is current and all `members` are up.
 StatusReport check_online(Plan& plan, const Options& options, const Targets& members);
 
-// Returns the file that `edit` makes of each member's corosync.conf, and adds a rejection if the
+// Returns the file that `edit` makes of each voter's corosync.conf, and adds a rejection if the
 // results or the keys differ. After an interruption, only some of the members have the new file.
+// A satellite's file may be older, so only its key is compared. `members` must begin with a voter.
 CorosyncConf edit_conf(Plan& plan, const Targets& members,
                        const std::function<CorosyncConf(const CorosyncConf&)>& edit);
 
@@ -135,7 +162,7 @@ void choose_addresses(Plan& plan, Target& host, const Targets& peers);
 void check_distinct(Plan& plan, const Targets& hosts);
 
 // Adds a rejection if the host belongs to a cluster other than the one that `conf` describes, or
-// lacks the program for its quorum device.
+// lacks the program for its quorum device, or is a satellite that is to become a voter.
 void check_available(Plan& plan, const Target& host, const CorosyncConf& conf);
 
 // Adds the steps that admit only the addresses of `nodes` to libvirt's TLS port, on each node on
@@ -143,13 +170,18 @@ void check_available(Plan& plan, const Target& host, const CorosyncConf& conf);
 // call this before add_configuration().
 void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates);
 
+// Adds the step that copies the files in `keys`, which are relative to the root directory.
+void add_key_copy(Plan& plan, const Target& host, const Target& source,
+                  const std::vector<std::string>& keys);
+
 // Adds the steps that give an unconfigured host the files in `keys` from `source`, certificates and
 // `conf`. corosync.conf comes last, so a host that has it needs none of these steps again.
 void add_configuration(Plan& plan, const Target& host, const Target& source,
                        const std::vector<std::string>& keys, bool certificates,
                        const CorosyncConf& conf);
 
-// Adds the steps that start the services on `hosts`, in the cluster that `conf` describes.
+// Adds the steps that start the services on the voters `hosts`, in the cluster that `conf`
+// describes.
 void add_start(Plan& plan, const Targets& hosts, const CorosyncConf& conf);
 
 // Succeeds if the host's daemon has the current state of a cluster, and is online in it.

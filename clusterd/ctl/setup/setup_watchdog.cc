@@ -35,7 +35,7 @@ void add_watchdog_steps(Plan& plan, const Target& host, std::optional<bool> arm)
 }
 
 bool has_second_link(const CorosyncConf& conf) {
-  return std::ranges::all_of(conf.nodes(),
+  return std::ranges::all_of(conf.voters(),
                              [](const CorosyncNode& node) { return node.addresses.size() >= 2; });
 }
 
@@ -54,7 +54,7 @@ void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
                    const CorosyncConf& conf, const std::string& choice) {
   if (plan.rejected()) return;
   Targets equipped;
-  for (const Target& host : vm_hosts(hosts)) {
+  for (const Target& host : vm_hosts(of_kind(hosts, NodeKind::voter))) {
     if (host.watchdog.device.empty()) {
       plan.inform(why_no_watchdog(host));
     } else {
@@ -62,7 +62,7 @@ void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
     }
   }
   if (equipped.empty()) return;
-  const bool has_enough_nodes = conf.nodes().size() >= 3;  // R20
+  const bool has_enough_nodes = conf.voters().size() >= 3;  // R20
   Arming arming = default_arming(equipped, conf);
   if (!choice.empty()) arming = choice == "yes" ? Arming::yes : Arming::no;
   if (arming == Arming::undecided && has_enough_nodes) arming = ask_about_arming(options);

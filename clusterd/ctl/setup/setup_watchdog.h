@@ -13,12 +13,13 @@ namespace clusterd::ctl::setup {
 enum class Arming : std::uint8_t { yes, no, undecided };
 
 // Returns the choice for those of `hosts` that have none yet: that of the others, or else `yes` if
-// every node of `conf` has two links. Cannot fail.
+// every voter of `conf` has two links. Cannot fail.
 [[nodiscard]] Arming default_arming(const Targets& hosts, const CorosyncConf& conf);
 
 // Adds the steps that configure the watchdogs of `hosts`, and notes on those that stay off. A step
 // restarts a running daemon, so these come before other changes. `choice` is the value of
 // --watchdog, or empty. If there is neither a choice nor a default, it asks on a terminal.
+// Satellites are ignored, because they never arm a watchdog.
 void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
                    const CorosyncConf& conf, const std::string& choice);
 

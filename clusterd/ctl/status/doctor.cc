@@ -8,7 +8,9 @@
 #include <algorithm>
 #include <map>
 
+#include "clusterd/adapters/corosync/corosync_conf.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/adapters/host/disk_locks.h"
 #include "clusterd/adapters/host/libvirt_port.h"
@@ -25,7 +27,6 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/repeat_checks.h"
-#include "clusterd/ctl/setup/corosync_conf.h"
 #include "clusterd/ctl/vm/definition.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/cluster/cut_off.h"
@@ -137,6 +138,17 @@ corosync::CorosyncSettings examine_corosync(Checks& checks) {
   return settings;
 }
 
+void examine_beacon(Checks& checks) {
+  const auto queried = run_tool({"systemctl", "is-active", "clusterd-beacon.service"},
+                                Duration(15'000), ToolStderr::captured);
+  if (queried && queried.value().succeeded) {
+    return checks.add("host", CheckResult::ok, notice::doctor_beacon_running());
+  }
+  checks.add("host", CheckResult::problem,
+             notice::doctor_beacon_stopped(queried ? last_lines(queried.value().output, 200)
+                                                   : queried.error().message));
+}
+
 // Returns whether the path exists and has one of the permission bits.
 bool has_permission_bit(const char* path, mode_t bits) {
   struct stat info {};
@@ -230,7 +242,8 @@ void examine_libvirt_port(Checks& checks) {
                       notice::doctor_libvirt_port_exposed(host::kLibvirtClientsFile));
   }
   std::set<std::string> nodes;
-  for (const CorosyncNode& node : CorosyncConf::of_this_host().nodes()) nodes.insert(node.name);
+  for (const corosync::CorosyncNode& node : corosync::CorosyncConf::of_this_host().all_nodes())
+    nodes.insert(node.name);
   if (*admitted == nodes) {
     checks.add("libvirt", CheckResult::ok, notice::doctor_libvirt_port_ok(nodes));
   } else {
@@ -307,7 +320,7 @@ void examine_node(const NodeReport& node, bool has_mirrors, Checks& checks) {
   }
   if (!node.watchdog || !node.watchdog->armed) return;
   // Hosts with local disks cannot have that path. A second link takes its place.
-  const auto listed = CorosyncConf::of_this_host().node(node.name);
+  const auto listed = corosync::CorosyncConf::of_this_host().node(node.name);
   const bool has_second_link = listed && listed->addresses.size() >= 2;
   if (!node.watchdog->paths.storage && !(has_mirrors && node.storages.empty() && has_second_link)) {
     checks.add("cluster", CheckResult::warning, notice::doctor_lease_without_storage(node.name));
@@ -492,9 +505,10 @@ void examine_mirroring(const Configuration& config, const std::string& self, Che
   const auto& mirroring = node->second.mirroring;
   const auto is_adopted = [&](const auto& mirror) { return mirror.second.existing.contains(self); };
   if (!mirroring && std::ranges::none_of(config.mirrors, is_adopted)) return;
-  if (const auto conf = CorosyncConf::of_this_host(); conf.has_qdevice() && !conf.tests_mirrors()) {
+  if (const auto conf = corosync::CorosyncConf::of_this_host();
+      conf.has_qdevice() && !conf.tests_mirrors()) {
     checks.add("disks", CheckResult::warning,
-               notice::doctor_split_ignores_mirrors(CorosyncConf::mirror_heuristic()));
+               notice::doctor_split_ignores_mirrors(corosync::CorosyncConf::mirror_heuristic()));
   }
   if (::geteuid() != 0) {
     return checks.add("disks", CheckResult::warning, notice::doctor_mirroring_unchecked());
@@ -554,10 +568,12 @@ bool has_own_check(const Notice& alarm) {
 }
 
 void examine_cluster(const Options& options, const corosync::CorosyncSettings& corosync,
-                     Checks& checks) {
+                     NodeKind kind, Checks& checks) {
   std::optional<Notice> outdated;
-  if (const ControlReply reply = repeat_checks(options); reply.code != ReplyCode::done) {
-    outdated = notice::doctor_recheck_failed(reply.notices);
+  // A satellite takes no commands, so it reports the results of the periodic checks.
+  if (kind == NodeKind::voter) {
+    const ControlReply reply = repeat_checks(options);
+    if (reply.code != ReplyCode::done) outdated = notice::doctor_recheck_failed(reply.notices);
   }
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
@@ -602,11 +618,22 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
 
 int run_doctor(const Options& options) {
   Checks checks;
-  const corosync::CorosyncSettings corosync = examine_corosync(checks);
+  const auto satellite = corosync::read_satellite_id();
+  const NodeKind kind = satellite && !satellite.value() ? NodeKind::voter : NodeKind::satellite;
+  corosync::CorosyncSettings corosync;  // on a satellite, only `self` is set
+  if (!satellite) {
+    checks.add("host", CheckResult::problem,
+               notice::doctor_satellite_id_unreadable(satellite.error().message));
+  } else if (kind == NodeKind::satellite) {
+    corosync.self = *satellite.value();
+    examine_beacon(checks);
+  } else {
+    corosync = examine_corosync(checks);
+  }
   examine_host(checks);
   check_key_replacement(checks);
   examine_libvirt_port(checks);
-  examine_cluster(options, corosync, checks);
+  examine_cluster(options, corosync, kind, checks);
   if (options.json) {
     print_json(checks.json());
   } else {

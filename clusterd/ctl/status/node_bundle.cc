@@ -7,12 +7,13 @@
 #include <cerrno>
 #include <filesystem>
 
+#include "clusterd/adapters/corosync/corosync_conf.h"
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/ssh.h"
-#include "clusterd/ctl/setup/corosync_conf.h"
 #include "clusterd/ctl/status/known_secrets.h"
 #include "clusterd/ctl/status/redacted_recording.h"
 #include "clusterd/notices/ctl.h"
@@ -85,9 +86,13 @@ std::map<std::string, std::vector<std::string>> bundle_tools(const Options& opti
       {"version.txt", {kOwnProgram, "--version"}},
       {"doctor.txt", {kOwnProgram, "--run-dir", run_dir, "doctor", "--verbose"}},
       {"host.txt", {"uname", "-a"}},
-      {"corosync.conf", {"cat", "/etc/corosync/corosync.conf"}},
-      {"corosync-quorum.txt", {"corosync-quorumtool", "-s"}},
-      {"corosync-links.txt", {"corosync-cfgtool", "-s"}}};
+      {"corosync.conf", {"cat", "/etc/corosync/corosync.conf"}}};
+  if (const auto id = corosync::read_satellite_id(); id && !id.value()) {
+    tools["corosync-quorum.txt"] = {"corosync-quorumtool", "-s"};
+    tools["corosync-links.txt"] = {"corosync-cfgtool", "-s"};
+  } else {
+    tools["satellite-id.txt"] = {"cat", corosync::kSatelliteIdFile};
+  }
   // The newest lines come first, because run_tool() keeps only the beginning of the output.
   for (const std::string unit : {"clusterd*", "corosync*"}) {
     tools["journal-" + unit.substr(0, unit.size() - 1) + ".txt"] = {
@@ -99,7 +104,7 @@ std::map<std::string, std::vector<std::string>> bundle_tools(const Options& opti
 
 // Neither the daemon nor Corosync may be running, so this node is identified by its host name.
 void name_bundle_nodes(const Options& options, bool has_daemon, NodeBundle& bundle) {
-  for (const CorosyncNode& node : CorosyncConf::of_this_host().nodes()) {
+  for (const corosync::CorosyncNode& node : corosync::CorosyncConf::of_this_host().all_nodes()) {
     bundle.nodes.insert(node.name);
   }
   if (has_daemon) {

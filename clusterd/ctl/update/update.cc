@@ -73,8 +73,8 @@ class UpdatePlanner {
     rejections_.push_back(notice::setup_host_unusable(host, error.message));
   }
 
-  CorosyncConf read_conf() {
-    if (options_.host.empty()) return CorosyncConf::of_this_host();
+  corosync::CorosyncConf read_conf() {
+    if (options_.host.empty()) return corosync::CorosyncConf::of_this_host();
     setup::Target host;
     host.destination = options_.host.substr(options_.host.find('@') + 1);
     const auto output = setup::run_action(host, {"inspect"});
@@ -103,11 +103,13 @@ class UpdatePlanner {
 
   // A node that is down may be unreachable, as long as it is not to be updated.
   void inspect_hosts() {
-    const CorosyncConf conf = read_conf();
+    if (const auto rejection = setup::reject_on_satellite())
+      return rejections_.push_back(*rejection);
+    const corosync::CorosyncConf conf = read_conf();
     if (!rejections_.empty()) return;
     if (!conf.lists_nodes()) return rejections_.push_back(notice::setup_no_cluster());
     std::map<std::uint32_t, std::variant<setup::Target, Notice>> inspected;
-    for (const CorosyncNode& node : conf.nodes()) {
+    for (const corosync::CorosyncNode& node : conf.all_nodes()) {
       inspected.emplace(node.id, setup::inspect_node(node));
     }
     read_status(inspected);
@@ -128,6 +130,18 @@ class UpdatePlanner {
       } else {
         unreachable_.emplace(name, std::get<Notice>(found->second));
       }
+    }
+    choose_voter();
+  }
+
+  // A satellite takes no commands. The chosen voter is a member, so it must be up at every step.
+  void choose_voter() {
+    const auto voter = std::ranges::find_if(reachable_, [&](const UpdateHost& host) {
+      return host.ssh->node.kind == NodeKind::voter && plan_.members.contains(host.name);
+    });
+    if (voter == reachable_.end()) return;
+    for (UpdateHost& host : reachable_) {
+      if (host.ssh->node.kind == NodeKind::satellite) host.voter = voter->ssh;
     }
   }
 

@@ -88,6 +88,10 @@ std::string phase_name(UpdatePhase phase) {
   return std::string(kPhaseNames.at(static_cast<std::size_t>(phase)));
 }
 
+UpdateHost command_host(const UpdateHost& host) {
+  return host.voter ? UpdateHost{host.voter->node.name, host.voter} : host;
+}
+
 Result<HostState> read_host_state(const UpdateHost& host, bool wait) {
   if (!host.ssh) return read_own_state();
   const auto output = setup::run_action(*host.ssh, {"update_state", wait ? "10" : "0"});

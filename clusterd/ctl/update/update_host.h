@@ -62,7 +62,11 @@ struct UpdateHost {
       ssh;  // nullopt: this host, of which only `record` and `boot` are read
   bool is_this_host = false;
   UpdateRecord record{};
+  std::optional<setup::Target> voter{};  // for a satellite, the voter that takes its commands
 };
+
+// Returns the host whose daemon takes the commands about `host`: itself, or a satellite's voter.
+[[nodiscard]] UpdateHost command_host(const UpdateHost& host);
 
 // With `wait`, returns when the command has ended, or after ten seconds. Fails if the host is
 // unreachable or its record is unreadable.

@@ -143,7 +143,7 @@ class NodeUpdate {
     // This leaves the operator's drain as it is, whether or not that ends with the next boot.
     if (record_.keep_drained) drain.emplace_back("--until-boot");
     is_drained_by_update_ = !record_.keep_drained;
-    if (!require(call_clusterctl(host_, drain, options_.timeout))) return false;
+    if (!require(call_clusterctl(command_host(host_), drain, options_.timeout))) return false;
     if (!wait_dispensable()) return false;
     // An operator may have undrained the node during that wait.
     const bool has_vms = find_named(status_.at("nodes"), name_)->at("vms") != 0;
@@ -207,7 +207,7 @@ class NodeUpdate {
     if (host_.ssh && !require(leases_.acquire(host_))) return false;
     if (record_.keep_drained) return true;
     if (!enter(notice::update_step_undrain(name_))) return false;
-    if (!require(call_clusterctl(host_, {"node", "undrain", name_}))) return false;
+    if (!require(call_clusterctl(command_host(host_), {"node", "undrain", name_}))) return false;
     is_drained_by_update_ = false;
     return true;
   }
@@ -221,8 +221,8 @@ class NodeUpdate {
     const std::string state = field(*vm, "state");
     if (field(*vm, "desired") != "running" || state == "stopped") return ok_status();
     if (state != "running" && state != "migrating") return Error{"its state is " + state};
-    const auto migrated =
-        call_clusterctl(host_, {"vm", "migrate", name, "--to", name_}, options_.timeout);
+    const auto migrated = call_clusterctl(command_host(host_),
+                                          {"vm", "migrate", name, "--to", name_}, options_.timeout);
     return migrated ? ok_status() : migrated.error();
   }
 
@@ -277,9 +277,9 @@ std::set<std::string> stopped_vms(const Json& forecast) {
 }
 
 Result<Outlook> query_outlook(const UpdatePlan& plan, const UpdateHost& host) {
-  const auto forecast = call_clusterctl(host, {"what-if", "--drain", host.name});
+  const auto forecast = call_clusterctl(command_host(host), {"what-if", "--drain", host.name});
   if (!forecast) return forecast.error();
-  const auto status = call_clusterctl(host, {"status"});
+  const auto status = call_clusterctl(command_host(host), {"status"});
   if (!status) return status.error();
   const Outage outage{host.name, plan.members, plan.request.reboot != "never", plan.request.force};
   return Outlook{status.value(), forecast.value(),

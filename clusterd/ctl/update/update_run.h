@@ -23,7 +23,7 @@ struct Outlook {
   std::vector<Notice> blockers;  // why the node cannot be updated now
 };
 
-// Queries the host's own daemon. Fails if that is unreachable.
+// Queries the daemon of command_host(). Fails if that is unreachable.
 [[nodiscard]] Result<Outlook> query_outlook(const UpdatePlan& plan, const UpdateHost& host);
 
 // Returns the keys that the JSON of the result has in addition to the usual ones.

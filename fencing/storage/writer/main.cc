@@ -6,27 +6,21 @@
 #include <optional>
 #include <utility>
 
+#include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/base/version.h"
-#include "clusterd/os/file.h"
 #include "fencing/storage/heartbeat_writer.h"
 #include "fencing/watchdog/watchdog_protocol.h"
 
 namespace clusterd::storage {
 namespace {
 
-// `cluster replace-key` creates the first of the two files on all hosts before any host switches
-// its key, and removes both after all have (etc/setup/setup-host).
 Result<SlotKeys> read_keys() {
   auto current = corosync::read_corosync_key();
   if (!current) return current.error();
-  SlotKeys keys{std::move(current).value()};
-  for (const char* path : {"/etc/corosync/authkey.next", "/etc/corosync/authkey.previous"}) {
-    const auto key = read_file(path);
-    if (!key) return key.error();
-    if (key.value()) keys.alternatives.push_back(*key.value());
-  }
-  return keys;
+  auto alternatives = corosync::read_alternative_keys();
+  if (!alternatives) return alternatives.error();
+  return SlotKeys{std::move(current).value(), std::move(alternatives).value()};
 }
 
 // `known` keeps the resolved addresses between calls.

@@ -11,6 +11,7 @@
 
 #include "clusterd/adapters/qb/main_loop.h"
 #include "tests/support/catch.h"
+#include "tests/support/run_until.h"
 
 namespace program_queue_test {
 
@@ -39,16 +40,8 @@ struct Bench {
   std::vector<std::string> log;
   std::function<void(const std::string&)> note = [this](const auto& line) { log.push_back(line); };
 
-  // Runs the loop until `condition` is true. Returns false if that takes more than ten seconds.
   bool run_until(const std::function<bool()>& condition) {
-    const auto end = std::chrono::steady_clock::now() + 10s;
-    std::function<void()> check = [&] {
-      if (condition() || std::chrono::steady_clock::now() > end) return loop->stop();
-      loop->add_timer(5ms, check);
-    };
-    loop->post(check);
-    loop->run();
-    return condition();
+    return test::run_until(*loop, condition, 10s);
   }
 };
 

@@ -1,31 +1,18 @@
+#include "clusterd/adapters/corosync/corosync_conf.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
-#include "clusterd/ctl/setup/corosync_conf.h"
-#include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "tests/support/catch.h"
 
-namespace corosync_conf_edits_test {
+namespace corosync_conf_test {
 
-using namespace clusterd::ctl;
+using clusterd::NodeKind;
+using clusterd::corosync::CorosyncConf;
+using clusterd::corosync::CorosyncNode;
 
 const CorosyncNode kFirst{"n1", {"192.0.2.1"}};
 const CorosyncNode kSecond{"n2", {"192.0.2.2"}};
 const CorosyncNode kThird{"n3", {"192.0.2.3"}};
-
-TEST_CASE("corosync.conf: only an IP address in a host's answer can become part of it") {
-  const auto reached = [](const std::string& answer) {
-    setup::Target host;
-    setup::read_inspection(host, "reached " + answer + "\n");
-    return host.reached_at;
-  };
-  CHECK(reached("192.0.2.9") == "192.0.2.9");
-  CHECK(reached("2001:DB8::9") == "2001:db8::9");
-  for (const std::string& answer :
-       {std::string("192.0.2.9 }"), std::string("heuristics {"),
-        std::string("192.0.2.9\rexec_a: /bin/sh"), std::string("192.0.2.9\0 }", 12)}) {
-    CHECK(reached(answer).find_first_not_of("0123456789.") == std::string::npos);
-  }
-}
+const CorosyncNode kSatellite{"s1", {"192.0.2.4"}, 0, NodeKind::satellite};
 
 TEST_CASE("corosync.conf: two_node is on for exactly two nodes") {
   const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {});
@@ -96,4 +83,39 @@ TEST_CASE("corosync.conf: only an empty file and Debian's example may be replace
   CHECK_FALSE(CorosyncConf("nodelist {\nnode {\nname: a\n").lists_nodes());
 }
 
-}  // namespace corosync_conf_edits_test
+TEST_CASE("corosync.conf: a satellite is listed apart from the voters") {
+  const auto two = CorosyncConf::create("prod", {kFirst, kSecond}, {});
+  const auto conf = two.with_node(kSatellite);
+  REQUIRE(conf.lists_nodes());
+  CHECK(conf.text().starts_with(two.text()));
+  CHECK(conf.voters().size() == 2);
+  CHECK(conf.all_nodes().size() == 3);
+  REQUIRE(conf.satellites().size() == 1);
+  CHECK(conf.satellites().front().addresses == kSatellite.addresses);
+  CHECK((conf.node("s1")->kind == NodeKind::satellite));
+  CHECK(conf.value("quorum.two_node") == "1");
+  CHECK(conf.with_node(kSatellite).text() == conf.text());
+  CHECK(conf.without_node("s1").satellites().empty());
+  CHECK(conf.without_node("s1").with_node(kSatellite).text() == conf.text());
+  CHECK_FALSE(CorosyncConf(two.text() + "satellites {\nnode {\nname: a\n}\n}\n").lists_nodes());
+  CHECK_FALSE(CorosyncConf(two.text() + "satellites {\n").lists_nodes());
+  CHECK(CorosyncConf("satellites {\nport: 6000\n}\n").value("satellites.port") == "6000");
+}
+
+TEST_CASE("corosync.conf: voters and satellites share their ids") {
+  const auto conf =
+      CorosyncConf::create("prod", {kFirst, kSecond}, {}).with_node(kSatellite).with_node(kThird);
+  CHECK(conf.node("s1")->id == 3);
+  CHECK(conf.node("n3")->id == 4);
+  const auto promoted = conf.without_node("s1").with_node({"s1", kSatellite.addresses});
+  CHECK(promoted.node("s1")->id == 3);
+  CHECK(promoted.voters().size() == 4);
+  CHECK(promoted.satellites().empty());
+  const auto demoted =
+      conf.without_node("n1").with_node({"n1", kFirst.addresses, 0, NodeKind::satellite});
+  CHECK(demoted.node("n1")->id == 1);
+  CHECK(demoted.satellites().size() == 2);
+  CHECK(demoted.without_node("n1").node("s1")->id == 3);
+}
+
+}  // namespace corosync_conf_test

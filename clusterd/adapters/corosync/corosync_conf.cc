@@ -1,4 +1,4 @@
-#include "clusterd/ctl/setup/corosync_conf.h"
+#include "clusterd/adapters/corosync/corosync_conf.h"
 
 #include <fmt/core.h>
 
@@ -10,7 +10,7 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/base/text.h"
 
-namespace clusterd::ctl {
+namespace clusterd::corosync {
 namespace {
 
 // The cluster state keeps the id and the name of a removed node. This comment, which continues with
@@ -27,6 +27,11 @@ constexpr std::uint64_t kTokenCoefficientMs = 125;
 std::uint32_t parse_corosync_id(std::string_view text) {
   std::uint32_t id = 0;
   return std::from_chars(text.data(), text.data() + text.size(), id).ec == std::errc{} ? id : 0;
+}
+
+// Returns the top-level section that lists the nodes of this kind.
+std::string section_listing(NodeKind kind) {
+  return kind == NodeKind::voter ? "nodelist" : "satellites";
 }
 
 std::string corosync_node_section(const CorosyncNode& node, std::size_t id) {
@@ -60,6 +65,7 @@ CorosyncConf::CorosyncConf(const std::string& text) {
     }
     lines_.push_back(line);
   }
+  closes_all_sections_ = sections.empty();
 }
 
 CorosyncConf CorosyncConf::create(const std::string& cluster,
@@ -111,77 +117,105 @@ std::string CorosyncConf::value(const std::string& path) const {
   return at < lines_.size() ? lines_[at].value : "";
 }
 
-std::vector<CorosyncNode> CorosyncConf::nodes() const {
+std::vector<CorosyncNode> CorosyncConf::nodes_of(NodeKind kind) const {
+  const std::string path = section_listing(kind) + ".node";
   std::vector<CorosyncNode> all;
   for (const Line& line : lines_) {
-    if (line.path == "nodelist.node{") all.emplace_back();
+    if (!line.path.starts_with(path)) continue;
+    const std::string_view rest = std::string_view(line.path).substr(path.size());
+    if (rest == "{") all.emplace_back().kind = kind;
     if (all.empty()) continue;
-    if (line.path == "nodelist.node.name") all.back().name = line.value;
-    if (line.path == "nodelist.node.nodeid") all.back().id = parse_corosync_id(line.value);
-    if (line.path.starts_with("nodelist.node.ring")) all.back().addresses.push_back(line.value);
+    if (rest == ".name") all.back().name = line.value;
+    if (rest == ".nodeid") all.back().id = parse_corosync_id(line.value);
+    if (rest.starts_with(".ring")) all.back().addresses.push_back(line.value);
   }
   return all;
 }
 
+std::vector<CorosyncNode> CorosyncConf::voters() const {
+  return nodes_of(NodeKind::voter);
+}
+
+std::vector<CorosyncNode> CorosyncConf::satellites() const {
+  return nodes_of(NodeKind::satellite);
+}
+
+std::vector<CorosyncNode> CorosyncConf::all_nodes() const {
+  std::vector<CorosyncNode> all = voters();
+  for (CorosyncNode& satellite : satellites()) all.push_back(std::move(satellite));
+  return all;
+}
+
 std::optional<CorosyncNode> CorosyncConf::node(const std::string& name) const {
-  for (const CorosyncNode& listed : nodes()) {
+  for (const CorosyncNode& listed : all_nodes()) {
     if (listed.name == name) return listed;
   }
   return std::nullopt;
 }
 
 std::string CorosyncConf::mirror_heuristic() {
-  return fmt::format("exec_mirrors: /usr/bin/test ! -e /run/clusterd/{}", corosync::kYieldFile);
+  return fmt::format("exec_mirrors: /usr/bin/test ! -e /run/clusterd/{}", kYieldFile);
 }
 
 bool CorosyncConf::tests_mirrors() const {
   const std::string mode = value("quorum.device.heuristics.mode");
   return (mode == "sync" || mode == "on") &&
-         value("quorum.device.heuristics.exec_mirrors").ends_with(corosync::kYieldFile);
+         value("quorum.device.heuristics.exec_mirrors").ends_with(kYieldFile);
 }
 
 bool CorosyncConf::is_unconfigured() const {
   return trimmed(text()).empty() ||
-         (value("totem.cluster_name") == "debian" && nodes().size() == 1 &&
+         (value("totem.cluster_name") == "debian" && voters().size() == 1 &&
           value("nodelist.node.ring0_addr") == "127.0.0.1");
 }
 
 bool CorosyncConf::lists_nodes() const {
-  const auto all = nodes();
+  const auto all = all_nodes();
   const auto is_complete = [](const CorosyncNode& listed) {
     return is_name(listed.name) && listed.id != 0 && !listed.addresses.empty();
   };
-  return !all.empty() && !is_unconfigured() && std::all_of(all.begin(), all.end(), is_complete) &&
-         find("nodelist}") < lines_.size() && find("quorum}") < lines_.size();
+  return !voters().empty() && !is_unconfigured() &&
+         std::all_of(all.begin(), all.end(), is_complete) && find("nodelist}") < lines_.size() &&
+         find("quorum}") < lines_.size() && closes_all_sections_;
 }
 
 CorosyncConf CorosyncConf::with_node(const CorosyncNode& added) const {
   if (node(added.name)) return *this;
+  const std::string section = section_listing(added.kind);
+  const std::size_t end = find(section + "}");
+  if (end == lines_.size()) return CorosyncConf(text() + section + " {\n}\n").with_node(added);
   std::size_t highest = 0;
+  for (const CorosyncNode& listed : all_nodes())
+    highest = std::max<std::size_t>(highest, listed.id);
   for (std::size_t i = 0; i < lines_.size(); ++i) {
     const Line& line = lines_[i];
-    if (line.path.empty() && line.value.ends_with(" " + added.name)) {
-      return replace(i, 1, corosync_node_section(added, parse_corosync_id(line.value)))
-          .with_matching_quorum();
-    }
-    if (!line.path.empty() && line.path != "nodelist.node.nodeid") continue;
-    highest = std::max<std::size_t>(highest, parse_corosync_id(line.value));
+    if (!line.path.empty()) continue;
+    const std::size_t reserved = parse_corosync_id(line.value);
+    highest = std::max(highest, reserved);
+    if (!line.value.ends_with(" " + added.name)) continue;
+    const std::string entry = corosync_node_section(added, reserved);
+    if (find(section + "{") < i && i < end) return replace(i, 1, entry).with_matching_quorum();
+    // The node had the other kind.
+    const CorosyncConf released = replace(i, 1, "");
+    return released.replace(released.find(section + "}"), 0, entry).with_matching_quorum();
   }
-  return replace(find("nodelist}"), 0, corosync_node_section(added, highest + 1))
-      .with_matching_quorum();
+  return replace(end, 0, corosync_node_section(added, highest + 1)).with_matching_quorum();
 }
 
 CorosyncConf CorosyncConf::without_node(const std::string& name) const {
+  const auto removed = node(name);
+  if (!removed) return *this;
+  const std::string path = section_listing(removed->kind) + ".node";
+  std::size_t begin = 0;
   std::size_t end = 0;
-  for (const CorosyncNode& listed : nodes()) {
-    const std::size_t begin = find("nodelist.node{", end);
-    end = find("nodelist.node}", begin) + 1;
-    if (listed.name != name) continue;
-    return replace(begin, end - begin,
-                   fmt::format("    {}{} {}\n", kRetiredNodeId, listed.id, name))
-        .with_matching_quorum();
+  for (const CorosyncNode& listed : nodes_of(removed->kind)) {
+    begin = find(path + "{", end);
+    end = find(path + "}", begin) + 1;
+    if (listed.name == name) break;
   }
-  return *this;
+  return replace(begin, end - begin,
+                 fmt::format("    {}{} {}\n", kRetiredNodeId, removed->id, name))
+      .with_matching_quorum();
 }
 
 std::size_t CorosyncConf::find(const std::string& path, std::size_t from) const {
@@ -206,7 +240,7 @@ CorosyncConf CorosyncConf::with_quorum_key(const std::string& key, const std::st
 }
 
 CorosyncConf CorosyncConf::with_matching_quorum() const {
-  const bool two_node = nodes().size() == 2 && !has_qdevice();
+  const bool two_node = voters().size() == 2 && !has_qdevice();
   if (!two_node && value("quorum.two_node") != "1") return *this;
   // A reload keeps the old value of a key that is missing from the file, so "0" is written.
   const CorosyncConf conf = with_quorum_key("two_node", two_node ? "1" : "0");
@@ -214,4 +248,4 @@ CorosyncConf CorosyncConf::with_matching_quorum() const {
   return conf.replace(conf.find("quorum.wait_for_all"), 1, "");
 }
 
-}  // namespace clusterd::ctl
+}  // namespace clusterd::corosync
