@@ -4,8 +4,9 @@
   sudo tests/bench/beside_pacemaker.py [--failover] [--monitor] [--migrate] [--first-write]
                                        [--vms 30] [--runs 3]
 
---failover: A node with three VMs loses power, --runs times for each cluster manager, each time in a
-new lab. Prints the time from the new ring until the first and the last VM are active elsewhere.
+--failover: A node with three VMs loses power, --runs times for each cluster manager and for a
+satellite of clusterd, each time in a new lab. Prints the time until the first and the last VM are
+active elsewhere: from the new ring, and from the power cut. A satellite is in no ring.
 
 --monitor: One of three nodes runs --vms guests, whose guest agents and web servers are checked
 every 10 s. Pacemaker is also measured with a monitor that only queries the domain state. Prints the
@@ -17,7 +18,8 @@ drain` and by Pacemaker's standby mode. Prints the time until all of them are ru
 --first-write: A node with one VM on Ceph RBD and one on iSCSI loses power, --runs times for each
 cluster manager. Prints the time from the power cut until each guest has completed a write.
 
-By default all four run, which takes 25 minutes. Installs the packages in tests/bench/packages.
+By default all four run, which takes about half an hour. Installs the packages in
+tests/bench/packages, unless Pacemaker is installed and --first-write does not run.
 """
 
 import argparse
@@ -25,6 +27,7 @@ import contextlib
 import dataclasses
 import itertools
 import os
+import shutil
 import statistics
 import subprocess
 import sys
@@ -37,8 +40,10 @@ sys.path[:0] = [HERE, os.path.join(HERE, "..", "lab")]
 from clusterlab import capabilities, declarations, pacemaker_lab  # noqa: E402
 from clusterlab.cluster import Cluster, down  # noqa: E402
 from clusterlab.guests import Guest  # noqa: E402
+from clusterlab.node import BEACON  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
 from clusterlab.ring_log import ring_without  # noqa: E402
+from clusterlab.satellite_checks import wait_fenceable  # noqa: E402
 from clusterlab.storage_servers import Ceph, Iscsi, wait_client_known  # noqa: E402
 from clusterlab.system import all_pids, complete_path, read_stat  # noqa: E402
 from clusterlab.topology import DEFAULT_BIN  # noqa: E402
@@ -50,6 +55,9 @@ from peers.measure import PeerError, install_peers  # noqa: E402
 
 HOME = "n1"
 NODES = 3
+SATELLITES = 2  # in addition to NODES, in the lab that loses a satellite
+SATELLITE_HOME = f"n{NODES + 1}"
+SATELLITE_TARGET = 0.35  # of Pacemaker's time from the power cut to the last VM
 MOVING = 3
 WINDOW = 90.0  # seconds: nine monitors of each guest
 TIMEOUT = 600.0
@@ -58,19 +66,23 @@ TOKEN_MS = 3000
 FAILOVER_TOKEN_MS = 1000
 CLUSTERD = ("clusterd", "heartbeat", "watchdog")
 PACEMAKER = ("pacemaker",)
+VM_AGENT = "/usr/lib/ocf/resource.d/heartbeat/VirtualDomain"
 
 
 def main():
     options = arguments()
     complete_path()
+    every = not (options.failover or options.monitor or options.migrate or options.first_write)
     try:
-        install_peers()
+        if options.first_write or every or not has_pacemaker():
+            install_peers()
     except PeerError as error:
         sys.exit(f"beside_pacemaker.py: {error}")
     capabilities.require(programs=pacemaker_lab.PROGRAMS)
-    if not os.access(os.path.join(options.bin, "clusterd"), os.X_OK):
-        sys.exit(f"beside_pacemaker.py: clusterd is not in {options.bin}; run tests/run --build")
-    every = not (options.failover or options.monitor or options.migrate or options.first_write)
+    for program in ("clusterd", BEACON) if options.failover or every else ("clusterd",):
+        if not os.access(os.path.join(options.bin, program), os.X_OK):
+            sys.exit(f"beside_pacemaker.py: {program} is not in {options.bin};"
+                     " run tests/run --build")
     if options.failover or every:
         print_failovers(failovers(options))
     if options.monitor or every:
@@ -79,6 +91,10 @@ def main():
         print_drains(drains(options))
     if options.first_write or every:
         print_first_writes(first_writes(options))
+
+
+def has_pacemaker():
+    return all(map(shutil.which, [*pacemaker_lab.PROGRAMS, VM_AGENT]))
 
 
 def arguments():
@@ -100,14 +116,16 @@ def arguments():
 
 
 @contextlib.contextmanager
-def clusterd_lab(options, count, token_ms=TOKEN_MS, disks=None, **declaration):
-    """A lab in which clusterd runs `count` guests on HOME. `disks(cluster)` creates their disks,
-    and returns the `hardware` of declarations.write."""
+def clusterd_lab(options, count, token_ms=TOKEN_MS, disks=None, home=HOME, satellites=0,
+                 **declaration):
+    """A lab in which clusterd runs `count` guests on `home`. `disks(cluster)` creates their disks,
+    and returns the `hardware` of declarations.write. The `satellites` follow the NODES voters."""
     name = "beside-clusterd"
     try:
-        cluster = Cluster.up(name, NODES, bin_directory=options.bin, token_ms=token_ms)
+        cluster = Cluster.up(name, NODES + satellites, bin_directory=options.bin,
+                             token_ms=token_ms, satellites=satellites)
         cluster.wait_formed()
-        cluster.initialize(workers=[HOME], backup="n3", vms_per_node=count,
+        cluster.initialize(workers=[home], backup="n3", vms_per_node=count,
                            hardware=disks and disks(cluster), **declaration)
         wait_online(cluster)
         try:
@@ -143,49 +161,85 @@ def guests(count):
 # --- Failover ---
 
 
+@dataclasses.dataclass(frozen=True)
+class Failover:
+    """The seconds from a power cut until the first and the last VM are active, and until the new
+    ring. `ring` is None if the lost node is a satellite."""
+
+    first: float
+    last: float
+    ring: float | None
+
+
 def failovers(options):
-    """Returns {manager: [seconds from the new ring to the first and last VM, for each run]}."""
-    rows = {"clusterd": [], "Pacemaker": []}
-    home = {guest.name: HOME for guest in guests(MOVING)}
+    """Returns {label: [the Failover of each run]}."""
+    rows = {"clusterd": [], "satellite": [], "Pacemaker": []}
+
+    def record(label, run):
+        rows[label].append(run)
+        print(f"  {label}: {run.first:.2f} s, {run.last:.2f} s from the power cut", file=sys.stderr)
     for _ in range(options.runs):
-        with clusterd_lab(options, MOVING, FAILOVER_TOKEN_MS,
-                          timers="{ fence_monitor_interval: 10s }") as cluster:
-            wait_agents(cluster, home, TIMEOUT)
-            wait_fence_monitor(cluster, HOME)
-            rows["clusterd"].append(power_is_lost(cluster))
+        record("satellite", clusterd_failover(options, SATELLITE_HOME, SATELLITES))
+        record("clusterd", clusterd_failover(options, HOME, satellites=0))
         with pacemaker_lab_with(MOVING, FAILOVER_TOKEN_MS) as (cluster, _):
             pacemaker_lab.fence(cluster)
-            rows["Pacemaker"].append(power_is_lost(cluster))
-        for label, runs in rows.items():
-            print(f"  {label}: {runs[-1][0]:.2f} s, {runs[-1][1]:.2f} s", file=sys.stderr)
+            record("Pacemaker", power_is_lost(cluster, HOME))
     return rows
 
 
-def power_is_lost(cluster):
+def clusterd_failover(options, lost, satellites):
+    with clusterd_lab(options, MOVING, FAILOVER_TOKEN_MS, home=lost, satellites=satellites,
+                      timers="{ fence_monitor_interval: 10s }") as cluster:
+        wait_agents(cluster, {guest.name: lost for guest in guests(MOVING)}, TIMEOUT)
+        wait_fenceable(cluster, "n3")
+        wait_fence_monitor(cluster, lost)
+        return power_is_lost(cluster, lost)
+
+
+def power_is_lost(cluster, lost):
+    """Cuts the power of the node `lost`, which runs all guests. Returns the Failover."""
     with WitnessProcess(cluster, activity=True) as witness:
         cut = time.time()
-        cluster.node(HOME).power_cut()
+        witness_cut = time.clock_gettime(time.CLOCK_BOOTTIME)
+        cluster.node(lost).power_cut()
 
         def active():
             return {event["uuid"]: event["t"] for event in witness.events("active")
-                    if event["node"] != HOME}
+                    if event["node"] != lost}
         wait_until(lambda: len(active()) == MOVING, TIMEOUT, "all guests run elsewhere")
-        ring = ring_without(cluster.node("n3"), HOME, cut)
+        ring = None
+        if lost in cluster.voters:
+            ring = ring_without(cluster.node("n3"), lost, cut).time - cut
     witness.require_ok()
-    # the origin of the witness's clock
-    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
-    return [boot + when(active().values()) - ring.time for when in (min, max)]
+    times = active().values()
+    return Failover(min(times) - witness_cut, max(times) - witness_cut, ring)
 
 
 def print_failovers(rows):
-    print(f"A node with {MOVING} VMs loses power; median seconds from the new ring:")
-    own = None
-    for label, runs in rows.items():
-        medians = [statistics.median(times) for times in zip(*runs)]
-        own = own or medians
-        print(f"  {label:10} first VM {medians[0]:5.2f}  ratio {medians[0] / own[0]:4.1f}"
-              f"   last VM {medians[1]:5.2f}  ratio {medians[1] / own[1]:4.1f}")
+    print_medians("the new ring", "clusterd", {
+        label: [(run.first - run.ring, run.last - run.ring) for run in runs]
+        for label, runs in rows.items() if runs[0].ring is not None})
+    print_medians("the power cut", "Pacemaker", {
+        label: [(run.first, run.last) for run in runs] for label, runs in rows.items()})
+    ours, theirs = (statistics.median(run.last for run in rows[label])
+                    for label in ("satellite", "Pacemaker"))
+    ratio = ours / theirs
+    print(f"Power cut to last VM, satellite to Pacemaker: ratio {ratio:.3f}, target at most"
+          f" {SATELLITE_TARGET} ({'met' if ratio <= SATELLITE_TARGET else 'missed'})")
     print(flush=True)
+
+
+def print_medians(origin, baseline, rows):
+    """Prints {label: [seconds to the first and last VM, for each run]}, and ratios to one row."""
+    print(f"A node with {MOVING} VMs loses power; median seconds from {origin},"
+          f" and ratios to {baseline}:")
+    medians = {label: [statistics.median(times) for times in zip(*runs)]
+               for label, runs in rows.items()}
+    base_first, base_last = medians[baseline]
+    for label, (first, last) in medians.items():
+        print(f"  {label:10} first VM {first:5.2f}  ratio {first / base_first:5.2f}"
+              f"   last VM {last:5.2f}  ratio {last / base_last:5.2f}")
+    print()
 
 
 # --- First write ---

@@ -45,13 +45,16 @@ def do_up(options):
     cluster = Cluster.up(
         options.name, options.nodes, guests=guests, qdevice=options.qdevice,
         token_ms=options.token, bin_directory=options.bin, hold_clusterd=options.hold_clusterd,
-        platform=options.platform,
+        platform=options.platform, satellites=options.satellites,
     )
     cluster.wait_formed()
     elapsed = time.monotonic() - begin
     print(f"Lab {options.name!r}: {options.nodes} nodes reached quorum in {elapsed:.1f} s")
     if "clusterd" not in cluster.node("n1").services():
         print(f"clusterd was not started: it is not in {cluster.topology.bin_directory}")
+    if cluster.satellites:
+        cluster.init()
+        print(f"The cluster is initialized, with the satellites {', '.join(cluster.satellites)}")
     print(f"Files: {cluster.topology.directory}")
 
 
@@ -76,7 +79,8 @@ def do_status(options):
         quorum = "quorate" if node["quorate"] else "not quorate"
         services = "  ".join(f"{s} {state['state']}" for s, state in node["services"].items())
         power = "FROZEN" if node["frozen"] else "on"
-        print(f"{name}  {power:6}  BMC {node['bmc']}  members {ring} ({quorum})  {services}")
+        place = "satellite" if name in cluster.satellites else f"members {ring} ({quorum})"
+        print(f"{name}  {power:6}  BMC {node['bmc']}  {place}  {services}")
         for guest in (g for g in guests if g["node"] == name):
             print(f"      {guest['name']}  {guest['uuid']}  pid {guest['pid']}")
     for first, second in report["cuts"]:
@@ -88,7 +92,8 @@ def status(cluster):
     nodes = {}
     for name, node in cluster.nodes.items():
         powered, frozen = node.powered, node.frozen
-        members, quorate = (set(), False) if not powered or frozen else cluster.membership(name)
+        has_ring = powered and not frozen and not node.is_satellite
+        members, quorate = cluster.membership(name) if has_ring else (set(), False)
         nodes[name] = {
             "powered": powered, "frozen": frozen, "bmc": cluster.bmcs[name].status(),
             "members": sorted(members), "quorate": quorate, "services": node.services(),
@@ -147,10 +152,10 @@ def do_heal(options):
 
 def do_freeze(options):
     node = _node(options)
-    node.freeze()
-    if options.seconds is not None:
-        time.sleep(options.seconds)
-        node.thaw()
+    if options.seconds is None:
+        node.freeze()
+    else:
+        node.stall(options.seconds)
 
 
 def do_thaw(options):
@@ -234,11 +239,13 @@ def _parser():
             added.add_argument("node", help="n1, n2, ...")
         if service:
             added.add_argument("--service", default="clusterd",
-                               help="clusterd (default), corosync, libvirtd or qdevice")
+                               help="clusterd (default), corosync, beacon, libvirtd or qdevice")
         return added
 
     up = command("up", do_up, "create and boot a lab, replacing any lab with the same name")
     up.add_argument("--nodes", type=int, default=4)
+    up.add_argument("--satellites", type=int, default=0, metavar="COUNT",
+                    help="make the last nodes satellites, and run `clusterctl init`")
     up.add_argument("--no-guests", action="store_true", help="do not build the guest image")
     up.add_argument("--qdevice", action="store_true", help="add a quorum device with one vote")
     up.add_argument("--token", type=int, default=1000, metavar="MS", help="Corosync token timeout")

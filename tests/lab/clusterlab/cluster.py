@@ -25,9 +25,13 @@ from . import declarations, freezer, hosts, image, network, notices, platforms, 
 from .qdevice import QuorumDevice
 from .bmc import Bmc
 from .metrics import Metrics
+from .node import BEACON
 from .shared_mount import mount_shared
 from .system import CommandFailed, LabError, ProcessId, all_pids, namespace_inode, run
-from .topology import DEFAULT_BIN, MAX_NODES, Topology, directory_of
+from .topology import (
+    DEFAULT_BIN, MAX_NODES, MAX_NODES_WITH_GUESTS, MAX_VOTERS, Topology, directory_of,
+)
+from .view import status
 from .wait import wait_until
 from .watchdog import Watchdog
 
@@ -66,11 +70,13 @@ class Reply:
 
 
 class Cluster:
-    """A running lab."""
+    """A running lab. `voters` and `satellites` are lists of node names."""
 
     def __init__(self, topology):
         self.topology = topology
         self.nodes = {plan.name: hosts.node_of(topology, plan.name) for plan in topology.nodes}
+        self.voters = [plan.name for plan in topology.voters]
+        self.satellites = [plan.name for plan in topology.satellites]
         self.bmcs = {plan.name: Bmc(topology, plan) for plan in topology.nodes}
         self.qdevice = QuorumDevice(topology) if topology.qdevice else None
 
@@ -79,11 +85,11 @@ class Cluster:
     @staticmethod
     def up(prefix="lab", node_count=4, *, guests=True, qdevice=False, last_host=False,
            token_ms=1000, bin_directory=DEFAULT_BIN, hold_clusterd=False, own_folders=(),
-           services=(), tier="namespaces", full_root=False, platform="", shared_files=False):
+           services=(), tier="namespaces", full_root=False, platform="", shared_files=False,
+           satellites=0):
         """Creates a lab and boots its nodes, after removing any earlier lab with this name.
 
-        Returns when Corosync and libvirtd are ready on every node. Use `wait_formed` to wait for
-        quorum.
+        Returns when every node is ready; see `wait_ready`. Use `wait_formed` to wait for quorum.
 
         guests: build the guest image unless it is cached, which takes a few seconds.
         qdevice: add a quorum device. With `last_host`, it keeps a single surviving node quorate.
@@ -94,18 +100,25 @@ class Cluster:
         platform: the Debian release whose software the nodes run; see platforms.py. Several, joined
             by "+", go to the nodes in turn.
         shared_files: mount the shared directory so that VMs with image files can migrate.
+        satellites: make this many of the nodes, the last ones, satellites. They join in `init`.
         """
         if platform and tier != "namespaces":
             raise LabError(f"the tier {tier} takes no platform; use tests/packaging/release")
-        if not 1 <= node_count <= MAX_NODES:
-            raise LabError(f"a lab has 1 to {MAX_NODES} nodes, not {node_count}")
+        limit = MAX_NODES_WITH_GUESTS if guests else MAX_NODES
+        if not 1 <= node_count - satellites <= MAX_VOTERS or node_count > limit:
+            raise LabError(f"this lab can have 1 to {MAX_VOTERS} voters and {limit} nodes, not"
+                           f" {node_count - satellites} voters and {satellites} satellites")
+        if satellites and (tier != "namespaces" or qdevice or node_count - satellites < 3):
+            raise LabError("satellites need the tier namespaces, three voters and no quorum device")
+        if satellites and not os.access(os.path.join(bin_directory, BEACON), os.X_OK):
+            raise LabError(f"satellites need {BEACON}, which is not in {bin_directory}")
         down(prefix)
         topology = Topology(
             prefix=prefix, node_count=node_count, directory=directory_of(prefix),
             bin_directory=os.path.abspath(bin_directory), guests=guests, qdevice=qdevice,
             last_host=last_host, token_ms=token_ms, bmc_password=secrets.token_hex(6),
             own_folders=tuple(own_folders), services=tuple(services), tier=tier,
-            platform=platform,
+            platform=platform, satellite_count=satellites,
             platform_roots={one: platforms.root_of(one) for one in platform.split("+") if one},
         )
         os.makedirs(topology.shared_directory)
@@ -172,14 +185,15 @@ class Cluster:
     # --- Waiting ---
 
     def wait_ready(self, names=None, deadline=READY_TIMEOUT):
-        """Waits until Corosync and libvirtd are running on the nodes (default: all)."""
+        """Waits until libvirtd, and Corosync or the beacon, run on the nodes (default: all)."""
         for name in names or self.nodes:
             node = self.node(name)
             wait_until(lambda n=node: _ready(n), deadline, f"services of {name} ready")
 
     def wait_formed(self, names=None, deadline=READY_TIMEOUT):
-        """Waits until exactly these nodes form a quorate ring. Returns the elapsed seconds."""
-        names = list(names or self.nodes)
+        """Waits until exactly the voters among these nodes form a quorate ring. Returns the
+        elapsed seconds."""
+        names = [name for name in names or self.nodes if name not in self.satellites]
         begin = time.monotonic()
         for name in names:
             remaining = max(1.0, deadline - (time.monotonic() - begin))
@@ -199,11 +213,27 @@ class Cluster:
     # --- clusterctl and metrics ---
 
     def initialize(self, via="n1", **declaration):
-        """Runs `clusterctl init` and applies a configuration; see declarations.write."""
+        """Calls `init` and applies a configuration; see declarations.write."""
+        self.init(via)
+        self.declare(via, **declaration)
+
+    def init(self, via="n1", deadline=READY_TIMEOUT, interval=None):
+        """Runs `clusterctl init` on the voter `via`. Then lists the satellites on the voters, and
+        waits until they are members."""
         # `init` is rejected until the newly started daemons have formed their group.
         wait_until(lambda: self.ctl_result(via, "init", self.topology.prefix).returncode == 0,
-                   READY_TIMEOUT, f"`clusterctl init` succeeds on {via}")
-        self.declare(via, **declaration)
+                   deadline, f"`clusterctl init` succeeds on {via}", interval)
+        if not self.satellites:
+            return
+        for name in self.voters:
+            self.node(name).write_corosync_conf(with_satellites=True)
+        wait_until(lambda: set(self.satellites) <= set(status(self, via)["cluster"]["members"]),
+                   deadline, "the satellites are members", interval)
+
+    def voter_for(self, name):
+        """Returns a node that takes commands: `name` if it is a voter, or else always the same
+        voter for that satellite."""
+        return self.voters[(self.topology.plan(name).index - 1) % len(self.voters)]
 
     def declare(self, via="n1", **declaration):
         """Writes and applies a complete configuration; see declarations.write."""
@@ -361,6 +391,6 @@ def _end_strays(prefix):
 
 def _ready(node):
     services = node.services()
-    return bool(services) and all(
-        services[name]["state"] in ("running", "held") for name in ("corosync", "libvirtd"))
+    return bool(services) and all(services[name]["state"] in ("running", "held")
+                                  for name in (node.membership_service, "libvirtd"))
 

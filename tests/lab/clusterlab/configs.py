@@ -10,6 +10,7 @@ SECRET_FILE = "/etc/clusterd/secrets/bmc"
 METRICS_ADDRESS = "0.0.0.0:9465"  # the lab's networks are isolated
 WEB_PORT = 9466  # the browser connects from the switch
 BMC_USER = "admin"
+SATELLITE_ID_FILE = "/etc/clusterd/satellite-id"
 # Real-time scheduling is off. While it forms a membership, each Corosync spins for its whole 100 ms
 # time slice. On a machine with few cores, the nodes would starve each other.
 COROSYNC_SYSTEM = "system {\n    sched_rr: no\n    priority: max\n}\n"
@@ -20,9 +21,11 @@ def corosync_key(topology):
     return (topology.prefix * 256)[:256]
 
 
-def corosync_conf(topology):
+def corosync_conf(topology, with_satellites=False):
     # Corosync's parser requires a line break after every brace.
-    nodes = "".join(_nodelist_entry(node) for node in topology.nodes)
+    nodes = "".join(_nodelist_entry(node) for node in topology.voters)
+    listed = "".join(_nodelist_entry(node) for node in topology.satellites)
+    satellites = f"satellites {{\n{listed}}}\n" if with_satellites and listed else ""
     return f"""{COROSYNC_SYSTEM}totem {{
     version: 2
     cluster_name: {topology.prefix}
@@ -44,7 +47,7 @@ logging {{
     logfile: /var/log/corosync.log
     timestamp: hires
 }}
-"""
+{satellites}"""
 
 
 def _quorum_options(topology):

@@ -26,6 +26,7 @@ FAULTS = {
     "kill_qemu": 4, "hang_qemu": 1, "bmc_down": 1.5, "bmc_slow": 1, "clock_step": 1.5,
     "loss": 1.5, "delay": 1, "size_limit": 1.5, "one_way_link": 1, "flap": 1, "uplink": 1.5,
 }
+SATELLITE_FAULTS = FAULTS | {f"{verb}:beacon": 1.5 for verb in ("kill", "stop", "hang")}
 # Faults that leave a node half working, and the ordinary failures of one host or guest.
 # PartialInjector has their methods.
 PARTIAL_FAULTS = {
@@ -61,6 +62,8 @@ class Injector:
 
     `faulty` has the names of the nodes with a fault that can justify a fence or a reset. `booted`
     has those that the repair found powered off, and `stopped` the VMs that were stopped on purpose.
+
+    A step that needs a voter or a satellite takes one if its node is of the other kind.
     """
 
     def __init__(self, cluster, records, disks):
@@ -74,13 +77,26 @@ class Injector:
         self._lock = threading.Lock()
         self._cuts = set()  # (source, destination, link)
         self._hung = []  # ProcessIds
+        self._silenced = {"beacon": set(), "clusterd": set()}  # names of satellites
         self._repairs = contextlib.ExitStack()  # of the network, and of PartialInjector's faults
         self._defined = set()  # (node name, VM)
         self._jobs = set()  # VMs that may have a block job
 
     def inject(self, kind, vm, host, node, variant):
         method, _, service = kind.partition(":")
+        satellites = self._cluster.satellites
+        if service == "corosync" or kind in ("probe_filter", "probe_flood"):
+            node = self._cluster.voter_for(node)
+        elif service == "beacon" and node not in satellites:
+            node = satellites[variant % len(satellites)]
         getattr(self, f"_{method}")(Target(vm, host, self._cluster.node(node), variant, service))
+
+    def may_be_fenced(self):
+        """Returns `faulty`, and the satellites that may have responded to no voter. One without a
+        beacon responds through its daemon, as long as it has a relay."""
+        beacons, daemons = self._silenced["beacon"], self._silenced["clusterd"]
+        has_sound_relays = self.faulty.isdisjoint(self._cluster.voters)
+        return self.faulty | (beacons & daemons if has_sound_relays else beacons)
 
     def repair_hosts(self):
         """Repairs the network, the BMCs, the nodes and their services. Call it repeatedly, because
@@ -96,7 +112,7 @@ class Injector:
                 if node.frozen:
                     node.thaw()
             services = node.services()
-            for service in SERVICES:
+            for service in (*SERVICES, "beacon"):
                 if (os.path.exists(node.control("held", service))
                         or services.get(service, {}).get("state") in ("ended", "backoff")):
                     node.release_service(service)
@@ -254,7 +270,8 @@ class Injector:
         All VMs are exported because one outdated file rejects the whole change, and because an
         earlier command that timed out may still have changed the stored XML."""
         if target.variant % 3:
-            self._export(target.node.name, status(self._cluster, target.node.name, timeout=TIMEOUT))
+            via = self._cluster.voter_for(target.node.name)
+            self._export(via, status(self._cluster, via, timeout=TIMEOUT))
         with open(self._xml(target.vm), encoding="utf-8") as file:
             original = file.read()
         if target.variant % 2:
@@ -334,7 +351,11 @@ class Injector:
             network.cut_links(self._cluster.topology, sorted(self._cuts))
 
     def _service(self, target):
-        self._disturb(target)
+        if target.node.is_satellite and target.service in self._silenced:
+            self._silenced[target.service].add(target.node.name)
+            self._disks.disturb()
+        else:
+            self._disturb(target)
         pid = target.node.service_pid(target.service)
         return _require(pid and ProcessId.of(pid), f"{target.service} is not running")
 
@@ -349,7 +370,7 @@ class Injector:
         process.signal(signal.SIGSTOP)
 
     def _ctl(self, target, *words):
-        self._cluster.ctl(target.node.name, *words, timeout=TIMEOUT)
+        self._cluster.ctl(self._cluster.voter_for(target.node.name), *words, timeout=TIMEOUT)
 
     def _export(self, via, report):
         """Replaces the XML file of each VM in the status `report` with its current definition."""

@@ -25,6 +25,7 @@ MAX_NODES_WITH_ARP = 8
 FLAP_CYCLES = 100
 DELAY_PROGRAMS = {"vde_switch": "vde-switch", "wirefilter": "vde-wirefilter"}
 PROBE_PORT = 5404
+SATELLITE_PORT = 5402  # TCP on a voter, and UDP on a satellite
 # Sends about 2,500 datagrams and 25 MB a second to each address, until its input is closed.
 FLOOD = f"""import select, socket, sys
 out = socket.socket(type=socket.SOCK_DGRAM)
@@ -149,10 +150,10 @@ def sever(topology, first, second):
     partition(topology, [[first], [second]], RING_LINKS)
 
 
-def drop_probes(topology, name, links=RING_LINKS, percent=100):
+def drop_probes(topology, name, links=RING_LINKS, percent=100, udp_port=PROBE_PORT):
     """Drops a random `percent` of the link probes to a node. Its firewall could drop them all."""
     port = topology.plan(name).port
-    match = f"udp dport {PROBE_PORT} numgen random mod 100 <= {percent - 1}"
+    match = f"udp dport {udp_port} numgen random mod 100 <= {percent - 1}"
     _set_fault(topology, f"probes_{name}",
                [f'oifname "{port(link)}*" {match} drop' for link in links])
 

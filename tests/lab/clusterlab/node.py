@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 import uuid
 
 from . import configs, network, platforms
@@ -31,6 +32,7 @@ CREDENTIALS = "/var/lib/libvirt/credentials"
 BOOT_TIMEOUT = 10.0
 SHUTDOWN_TIMEOUT = 60.0
 HOOK = "clusterd-qemu-hook"
+BEACON = "clusterd-beacon"
 
 
 class Node:
@@ -40,6 +42,7 @@ class Node:
         self.topology = topology
         self.plan = topology.plan(name)
         self.name = name
+        self.is_satellite = self.plan in topology.satellites
         self.directory = topology.node_directory(name)
         self._freezer = Freezer(topology.namespace(name))
 
@@ -72,7 +75,9 @@ class Node:
         machine_id = uuid.uuid4()
         write_file(self.disk("/etc/machine-id"), machine_id.hex + "\n")
         write_file(self.disk("/etc/hosts"), configs.hosts(self.topology))
-        write_file(self.disk("/etc/corosync/corosync.conf"), configs.corosync_conf(self.topology))
+        self.write_corosync_conf(with_satellites=self.is_satellite)
+        if self.is_satellite:
+            write_file(self.disk(configs.SATELLITE_ID_FILE), f"{self.plan.index}\n")
         write_file(self.disk("/etc/corosync/authkey"), configs.corosync_key(self.topology), 0o400)
         write_file(self.disk("/etc/libvirt/libvirtd.conf"), configs.libvirtd_conf(self.plan))
         write_file(self.disk("/etc/libvirt/qemu.conf"), configs.QEMU_CONF)
@@ -80,6 +85,10 @@ class Node:
         write_file(self.disk("/etc/clusterd/clusterd.yaml"), configs.CLUSTERD_YAML)
         write_file(self.disk(configs.SECRET_FILE), self.topology.bmc_password + "\n", mode=0o600)
         os.chmod(os.path.dirname(self.disk(configs.SECRET_FILE)), 0o700)
+
+    def write_corosync_conf(self, with_satellites):
+        write_file(self.disk("/etc/corosync/corosync.conf"),
+                   configs.corosync_conf(self.topology, with_satellites))
 
     def _install_hook(self):
         source = os.path.join(self.topology.bin_directory, HOOK)
@@ -167,6 +176,12 @@ class Node:
         with self._power_lock():
             self._freezer.thaw(self._require_init().pid)
 
+    def stall(self, seconds):
+        """Freezes the node, and thaws it after `seconds`."""
+        self.freeze()
+        time.sleep(seconds)
+        self.thaw()
+
     @property
     def frozen(self):
         init = self.init
@@ -198,6 +213,11 @@ class Node:
         network.batch(self.topology.namespace(self.name), lines)
 
     # --- Services ---
+
+    @property
+    def membership_service(self):
+        """The service by which the other nodes detect that this host is alive."""
+        return "beacon" if self.is_satellite else "corosync"
 
     def services(self):
         """Returns {name: {state, pid in the node, starts, last_exit}}, or {} while powered off."""
@@ -297,11 +317,18 @@ class Node:
 
     def _service_plans(self):
         """Returns the fields of each supervisor.Service, in start order."""
-        services = [{
-            # Debian's unit does not restart Corosync either.
-            "name": "corosync", "argv": ["corosync", "-f"], "restarts": False,
-            "log": "/var/log/corosync.out",
-        }]
+        if self.is_satellite:
+            services = [{
+                "name": "beacon", "argv": [os.path.join(self.topology.bin_directory, BEACON)],
+                "notifies": False, "first_delay": 0.1, "max_delay": 0.1,
+                "log": "/var/log/beacon.log", "priority": 40,  # as in clusterd-beacon.service
+            }]
+        else:
+            services = [{
+                # Debian's unit does not restart Corosync either.
+                "name": "corosync", "argv": ["corosync", "-f"], "restarts": False,
+                "log": "/var/log/corosync.out",
+            }]
         if self.topology.qdevice:
             services.append({
                 "name": "qdevice", "argv": ["corosync-qdevice", "-f"], "after": ["corosync"],
@@ -312,7 +339,7 @@ class Node:
             "argv": ["env", f"CREDENTIALS_DIRECTORY={CREDENTIALS}", "libvirtd", "-l"],
         })
         watchdog = os.path.join(self.topology.bin_directory, "clusterd-watchdog")
-        if os.access(watchdog, os.X_OK):
+        if os.access(watchdog, os.X_OK) and not self.is_satellite:
             services.append({
                 "name": "watchdog", "argv": [watchdog], "notifies": False, "first_delay": 0.1,
                 "log": "/var/log/watchdog.log",
@@ -326,7 +353,8 @@ class Node:
         clusterd = os.path.join(self.topology.bin_directory, "clusterd")
         if os.access(clusterd, os.X_OK):
             services.append({
-                "name": "clusterd", "argv": [clusterd], "after": ["corosync", "libvirtd"],
+                "name": "clusterd", "argv": [clusterd],
+                "after": [self.membership_service, "libvirtd"],
                 "notifies": False, "owns_session": True, "log": "/var/log/clusterd.log",
                 "watchdog": 8.0,  # WatchdogSec in clusterd.service
             })

@@ -104,7 +104,7 @@ def expect(condition, text):
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=TOKEN_MS,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
         full_root=False, recovery_nodes=0, own_folders=(), services=(), platform="",
-        shared_files=False, name=None):
+        shared_files=False, satellites=0, name=None):
     """Runs a scenario and exits. `bin_directory` and `platform` override their options, and `name`
     is the default of its option.
     `recovery_nodes` adds a second site with that many nodes. For `programs`, see
@@ -123,7 +123,7 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
             hold_clusterd=hold_clusterd, tier=tier, full_root=full_root,
             own_folders=own_folders, services=services, platform=platform or options.platform,
-            shared_files=shared_files)
+            shared_files=shared_files, satellites=satellites)
         if tier == "namespaces":
             cluster.wait_formed()
         sites = Sites.add_recovery_site(cluster, recovery_nodes) if recovery_nodes else None

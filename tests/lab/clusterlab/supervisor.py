@@ -42,6 +42,7 @@ class Service:
     max_delay: float = 10.0
     owns_session: bool = False  # its descendants are killed when it exits (KillMode=control-group)
     watchdog: float = None  # maximum seconds between WATCHDOG=1 messages (WatchdogSec)
+    priority: int = None  # for round-robin real-time scheduling (CPUSchedulingPriority)
 
     process: object = None
     state: str = "waiting"  # waiting, starting, running, backoff, held, ended
@@ -103,7 +104,7 @@ class Supervisor:
                 service.process = subprocess.Popen(
                     service.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd="/",
                     env=self._environment | _watchdog_variables(service) | self._clock(service),
-                    start_new_session=True,
+                    start_new_session=True, preexec_fn=_scheduler_setter(service),
                 )
             except OSError as error:
                 log.write(f"init: {service.argv[0]}: {error}\n".encode())
@@ -220,6 +221,16 @@ class Supervisor:
 def _signal(service, number):
     """Signals a service. Popen.send_signal could reap the child, and _reap would miss its exit."""
     os.kill(service.process.pid, number)
+
+
+def _scheduler_setter(service):
+    """Returns the function that gives the service's new process its priority, or None."""
+    def set_scheduler():
+        try:
+            os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(service.priority))
+        except PermissionError as error:
+            os.write(2, f"init: {service.name} has no real-time priority: {error}\n".encode())
+    return None if service.priority is None else set_scheduler
 
 
 def _watchdog_variables(service):

@@ -4,7 +4,6 @@ import os
 
 from . import configs, declarations
 from .system import write_file
-from .wait import wait_until
 
 URI = "test+unix:///default"
 PREFIX = "synthetic"
@@ -26,8 +25,7 @@ def initialize(cluster, deadline, node_settings="", **declaration):
         write_file(node.disk("/etc/clusterd/clusterd.yaml"),
                    configs.CLUSTERD_YAML.replace("qemu:///system", URI) + node_settings)
         node.release_service("clusterd")
-    wait_until(lambda: cluster.ctl_result("n1", "init", topology.prefix).returncode == 0,
-               deadline, "`clusterctl init` succeeds", 0.5)
+    cluster.init("n1", deadline, 0.5)
     path = declarations.write(topology, os.path.join(topology.directory, "declarations"),
                               workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 20000),
                               **declaration)
@@ -60,9 +58,14 @@ def write_vms(topology, name, homes, keys=""):
     return path
 
 
+def running(node):
+    """Returns the names of those of these VMs that the node's libvirt runs."""
+    names = node.run(["virsh", "-q", "-c", URI, "list", "--name"]).stdout.split()
+    return [name for name in names if name.startswith(PREFIX)]
+
+
 def count_running(node):
-    """Returns how many of these VMs the node's libvirt runs."""
-    return node.run(["virsh", "-q", "-c", URI, "list", "--name"]).stdout.count(PREFIX)
+    return len(running(node))
 
 
 def _domain_xml(vm, number, disk):

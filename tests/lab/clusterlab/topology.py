@@ -14,7 +14,9 @@ BASE_VARIABLE = "CLUSTERD_LAB_DIR"
 DEFAULT_BASE = "/var/tmp/clusterd-lab"
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
 DEFAULT_BIN = os.path.join(REPOSITORY, "build/release/bin")
-MAX_NODES = 32
+MAX_VOTERS = 32
+MAX_NODES = 51
+MAX_NODES_WITH_GUESTS = 40  # further nodes and BMCs take the addresses of PDUs and guests
 
 # Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
 LINKS = ("a", "b", "c")
@@ -24,7 +26,7 @@ PREFIX_LENGTH = 24
 
 @dataclasses.dataclass(frozen=True)
 class NodePlan:
-    """The names and addresses of one node. `index` starts at 1 and is its Corosync node id."""
+    """The names and addresses of one node. `index` starts at 1 and is its node id."""
 
     index: int
 
@@ -79,10 +81,19 @@ class Topology:
     platform: str = ""  # see Cluster.up
     platform_roots: dict = None  # the Debian system of each platform
     root: str = ""  # the Debian system of the other tiers
+    satellite_count: int = 0  # the last nodes are satellites
 
     @property
     def nodes(self):
         return [NodePlan(index) for index in range(1, self.node_count + 1)]
+
+    @property
+    def voters(self):
+        return self.nodes[:self.node_count - self.satellite_count]
+
+    @property
+    def satellites(self):
+        return self.nodes[self.node_count - self.satellite_count:]
 
     def plan(self, name):
         for node in self.nodes:

@@ -27,6 +27,12 @@ def node_state(cluster, via, name):
     return states.get(name)
 
 
+def relays(cluster, via):
+    """Returns {satellite: the name of its relay, or None}."""
+    return {node["name"]: node["relay"] for node in status(cluster, via)["nodes"]
+            if node["kind"] == "satellite"}
+
+
 def network_conditions(cluster, via):
     """Returns {node: phase} for the nodes that have a condition of the kind guest_network."""
     return {node["name"]: condition["phase"] for node in status(cluster, via)["nodes"]
@@ -99,10 +105,10 @@ def wait_online(cluster, names=None, deadline=DEADLINE):
 
 
 def wait_armed(cluster, via, deadline=DEADLINE):
-    """Waits until every host has an armed and trusted watchdog. Returns the status of each."""
+    """Waits until the watchdog of each voting host is armed and trusted. Returns their status."""
     def armed():
         watchdogs = [node["watchdog"] for node in status(cluster, via)["nodes"]
-                     if node["role"] != "quorum"]
+                     if node["role"] != "quorum" and node["name"] not in cluster.satellites]
         return all(watchdog and watchdog["trusted"] for watchdog in watchdogs) and watchdogs
     wait_until(armed, deadline, "all watchdogs are armed")
     return armed()

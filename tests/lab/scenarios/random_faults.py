@@ -5,6 +5,7 @@
     sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27
     sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27 --sites 2
     sudo tests/lab/scenarios/random_faults.py --faults 200 --seed 27 --partial
+    sudo tests/lab/scenarios/random_faults.py --faults 200 --seed 27 --satellites 3
 
 A round has two or three steps (clusterlab/faults.py). Everything is then repaired, and all nodes
 and VMs must return without further help. No VM may run twice, and no acknowledged write may be
@@ -36,7 +37,7 @@ from clusterlab import shared_mount, site_faults  # noqa: E402
 from clusterlab.client import UNREACHABLE, WRITE_GAP, Client, HealthCheck  # noqa: E402
 from clusterlab.disk_switches import DiskSwitches  # noqa: E402
 from clusterlab.faults import (  # noqa: E402
-    ACTIONS, FAULTS, PARTIAL_FAULTS, Injector, PartialInjector)
+    ACTIONS, FAULTS, PARTIAL_FAULTS, SATELLITE_FAULTS, Injector, PartialInjector)
 from clusterlab.notices import find  # noqa: E402
 from clusterlab.partial_failures import start_watchdogs  # noqa: E402
 from clusterlab.protected_vms import VMS, ProtectedVms  # noqa: E402
@@ -174,10 +175,12 @@ class OneSiteRunner(Runner):
         self._cluster = scenario.cluster
         self._records = witness.records
         self._disks = disks
-        self._hosts = dict(HOMES)
+        self._hosts = homes_in(self._cluster)
+        if self._cluster.satellites:
+            self.faults = SATELLITE_FAULTS
 
     def _schedule(self, seed):
-        return fault_schedule.generate(seed, FAULTS, ACTIONS, list(HOMES),
+        return fault_schedule.generate(seed, self.faults, ACTIONS, list(HOMES),
                                        list(self._cluster.nodes))
 
     def _begin_round(self, _):
@@ -190,7 +193,7 @@ class OneSiteRunner(Runner):
 
     def _run(self, plan):
         super()._run(plan)
-        faulty, booted = self._injector.faulty, self._injector.booted
+        faulty, booted = self._injector.may_be_fenced(), self._injector.booted
         # A sound node must reset itself if too few others are left for quorum (R20).
         if not (self._watchdogs and 2 * len(faulty) >= len(self._cluster.nodes)):
             expect(booted <= faulty, f"sound nodes were fenced or reset: {sorted(booted - faulty)}")
@@ -450,8 +453,14 @@ def partial(scenario, options):
     scenario.require_no_duplicates(witness)
 
 
+def homes_in(cluster):
+    """Returns HOMES, in which up to two satellites take the first VMs."""
+    return dict(zip(HOMES, [*cluster.satellites[:2], *HOMES.values()]))
+
+
 def start_vms(cluster, witness, **declaration):
-    initialize_and_wait(cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1,
+    homes = homes_in(cluster)
+    initialize_and_wait(cluster, homes, workers=list(homes.values()), vms_per_node=1,
                         migration_link="b", vm_capacity=dict.fromkeys(cluster.nodes, len(HOMES)),
                         keys=dict.fromkeys(HOMES, "\n    ".join(POLICY)), **declaration)
     for vm in HOMES:
@@ -471,6 +480,8 @@ def main():
     parser.add_argument("--nodes", type=int, choices=range(3, 8),
                         help="number of nodes, at the home site if there are two (default: 3, or 5"
                         " with --partial)")
+    parser.add_argument("--satellites", type=int, default=0, choices=range(4),
+                        help="number of satellites, in addition to --nodes (default: 0)")
     parser.add_argument("--partial", action="store_true",
                         help="draw partial failures and those of one host, and no actions; the"
                         " nodes have fence devices and watchdogs")
@@ -482,6 +493,8 @@ def main():
                         help="run the rounds in this output of an earlier run instead")
     options, sys.argv[1:] = parser.parse_known_args()
     options.nodes = options.nodes or (5 if options.partial else 3)
+    if options.satellites and (options.partial or options.watchdogs or options.sites == 2):
+        parser.error("--satellites excludes --partial, --watchdogs and --sites 2")
     if options.sites == 2:
         if options.partial or options.watchdogs:
             parser.error("--partial and --watchdogs need --sites 1")
@@ -492,8 +505,9 @@ def main():
             hold_clusterd=True,
             programs=network.DELAY_PROGRAMS | full_disks.PROGRAMS | shared_mount.PROGRAMS)
     else:
-        run(lambda scenario: one_site(scenario, options), node_count=options.nodes, token_ms=1000,
-            hold_clusterd=True, programs={"faketime": "faketime"} | network.DELAY_PROGRAMS)
+        run(lambda scenario: one_site(scenario, options), token_ms=1000, hold_clusterd=True,
+            node_count=options.nodes + options.satellites, satellites=options.satellites,
+            programs={"faketime": "faketime"} | network.DELAY_PROGRAMS)
 
 
 if __name__ == "__main__":
