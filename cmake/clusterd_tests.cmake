@@ -125,7 +125,6 @@ endfunction()
 # Needs an optimized build.
 function(clusterd_seeds_tests)
   add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300 --require-pairs)
-  add_test(NAME sim.satellites COMMAND clusterd-sim --seed 1 --seeds 60 --satellites)
   # In this one, a snapshot revert follows a change of a disk that the node cannot log.
   add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
   # In this one, the faults end while the cluster is disarmed, and a rule is then broken.
@@ -134,7 +133,7 @@ function(clusterd_seeds_tests)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   add_test(NAME sim.task_pairs COMMAND clusterd-sim --task-pairs)
   set_tests_properties(sim.seeds sim.revert_unlogged sim.scenarios_without_luck
-    sim.left_disarmed sim.task_pairs sim.satellites
+    sim.left_disarmed sim.task_pairs
     PROPERTIES LABELS sim TIMEOUT 1200 COST 300)
 endfunction()
 

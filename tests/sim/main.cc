@@ -226,7 +226,8 @@ int main(int argc, char** argv) {
   app.add_option("--vms", run.vms, "Number of VMs (default: drawn from the seed)");
   app.add_option("--sites", run.sites, "Number of sites (default: two in every seventh seed)")
       ->check(CLI::Range(1, 2));
-  app.add_flag("--satellites", run.satellites, "Use 3 or 5 voters and 1 to 6 satellites")
+  app.add_flag("--satellites", run.satellites,
+               "Use 3 or 5 voters and 1 to 6 satellites (default: in a third of the seeds)")
       ->excludes("--nodes")
       ->excludes("--sites");
   app.add_option("--duration", duration, "Time with faults: 90s, 10m, 2h")->capture_default_str();

@@ -100,7 +100,7 @@ class RandomRun {
         if (actor) actors_.push_back({site, std::move(actor)});
       }
     }
-    if (options_.satellites) {
+    if (home_.options().satellites != 0) {
       actors_.push_back({sites_.front(), std::make_unique<SatelliteWorkload>(home_)});
     }
     const bool has_faults = options_.faults != Faults::none;

@@ -27,7 +27,7 @@ struct RunOptions {
   std::uint32_t nodes = 0;  // 0: drawn from the seed
   std::uint32_t vms = 0;    // 0: drawn from the seed
   std::uint32_t sites = 0;  // 0: two in every seventh seed, unless `nodes` or `vms` is set
-  bool satellites = false;  // one site of 3 or 5 voters, and 1 to 6 satellites
+  bool satellites = false;  // false: in a third of the seeds, unless one of the above is set
   SimTime duration{std::chrono::minutes(10)};
   Faults faults = Faults::drawn;
   Selection only;  // the schedule entries to execute

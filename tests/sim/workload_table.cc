@@ -161,6 +161,17 @@ void draw_storage(SimOptions& sim) {
   });
 }
 
+bool is_sized(const RunOptions& run) {
+  return run.nodes != 0 || run.vms != 0 || run.satellites;
+}
+
+// A third of the seeds have satellites. One in 21 would also have two sites, so the seed before it
+// has the satellites instead.
+bool draws_satellites(const RunOptions& run) {
+  if (is_sized(run) || run.sites != 0) return run.satellites;
+  return run.seed % 21 == 19 || (run.seed % 3 == 2 && run.seed % 21 != 20);
+}
+
 // Draws the size of a site, its fence devices and its quorum.
 SiteDraft draw_cluster(const RunOptions& run, std::uint64_t seed, bool has_two_sites) {
   SiteDraft site{run, {.seed = seed}, Prng(seed * 0x9e3779b97f4a7c15ULL + 1)};
@@ -172,7 +183,7 @@ SiteDraft draw_cluster(const RunOptions& run, std::uint64_t seed, bool has_two_s
   const std::int64_t vms = prng.between(1, is_small || has_two_sites ? 5 : 20);
   sim.nodes = run.nodes != 0 ? run.nodes : static_cast<std::uint32_t>(nodes);
   sim.vms = run.vms != 0 ? run.vms : static_cast<std::uint32_t>(vms);
-  if (run.satellites) {
+  if (draws_satellites(run)) {
     sim.satellites = static_cast<std::uint32_t>(prng.between(1, 6));
     sim.nodes = sim.satellites + (prng.chance(750) ? 3 : 5);
     sim.commands_via_voters = true;
@@ -508,8 +519,8 @@ std::span<const WorkloadKind> workload_kinds() {
 }
 
 std::vector<SimOptions> draw_sites(const RunOptions& run) {
-  const bool is_sized = run.nodes != 0 || run.vms != 0 || run.satellites;
-  const bool has_two_sites = run.sites == 2 || (run.sites == 0 && !is_sized && run.seed % 7 == 6);
+  const bool has_two_sites =
+      run.sites == 2 || (run.sites == 0 && !is_sized(run) && run.seed % 7 == 6);
   std::vector<SiteDraft> drafts{draw_cluster(run, run.seed, has_two_sites)};
   if (has_two_sites) {
     drafts.push_back(draw_cluster(run, Prng(run.seed ^ 0x736f757468).next(), true));
@@ -522,7 +533,8 @@ std::vector<SimOptions> draw_sites(const RunOptions& run) {
       if (kind.draw != nullptr) kind.draw(site);
     }
   }
-  if (!has_two_sites && !is_sized) draw_quorum_node(drafts.front().sim);
+  if (!has_two_sites && !is_sized(run) && !draws_satellites(run))
+    draw_quorum_node(drafts.front().sim);
   std::vector<SimOptions> sites;
   for (SiteDraft& site : drafts) sites.push_back(std::move(site.sim));
   return sites;
