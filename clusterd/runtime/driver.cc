@@ -16,10 +16,13 @@
 namespace clusterd {
 namespace {
 
-// Effects can produce new inputs. These two limits bound one run_pending(), so that a flood does
+// Effects can produce new inputs. These limits bound one run_pending(), so that a flood does
 // not starve the rest of the main loop.
 constexpr int kRounds = 8;
 constexpr std::size_t kInputsPerRound = 4096;
+// A report on 500 VMs has 20 KiB, and takes several milliseconds. A satellite that is catching up
+// may have thousands of them queued, and systemd ends a daemon whose loop stalls for 8 s.
+constexpr std::size_t kBytesPerTurn = 256 * 1024;
 // A message of this size declares about kManyVms VMs.
 constexpr std::size_t kLargeMessage = 2 * 1024 * 1024;
 constexpr std::size_t kManyVms = 1000;
@@ -94,7 +97,8 @@ void Driver::run_pending(Instant now) {
   now_ = std::max(now_, now);
   if (next_turn_ && !exited_) std::exchange(next_turn_, nullptr)();
   bool sockets_empty = true;
-  for (int round = 0; round < kRounds && !exited_ && !next_turn_; ++round) {
+  turn_bytes_ = 0;
+  for (int round = 0; round < kRounds && !is_turn_over(); ++round) {
     sockets_empty = !callbacks_.poll || callbacks_.poll();
     drain();
     const bool is_drained = !exited_ && sockets_empty && idle();
@@ -115,12 +119,19 @@ void Driver::run_pending(Instant now) {
   if (callbacks_.state) callbacks_.state(controller_.state(), controller_.local_view());
 }
 
+bool Driver::is_turn_over() const {
+  return exited_ || next_turn_ || turn_bytes_ >= kBytesPerTurn;
+}
+
 // Group inputs take priority over posted events, so that no operation is dispatched in a view that
 // is already known to have ended.
 void Driver::drain() {
-  for (std::size_t n = 0; n < kInputsPerRound && !exited_ && !next_turn_; ++n) {
+  for (std::size_t n = 0; n < kInputsPerRound && !is_turn_over(); ++n) {
     if (!group_inputs_.empty()) {
       GroupInput input = group_inputs_.pop();
+      if (const auto* packet = std::get_if<Packet>(&input)) turn_bytes_ += packet->bytes.size();
+      if (const auto* frame = std::get_if<FrameReceived>(&input))
+        turn_bytes_ += frame->bytes.size();
       std::visit([this](auto& what) { handle(what); }, input);
       continue;
     }

@@ -168,6 +168,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
     std::vector<std::string> records;  // appended after the state was copied
   };
 
+  [[nodiscard]] bool is_turn_over() const;
   void drain();
   [[nodiscard]] bool idle() const;
   void handle(ViewChanged& view);
@@ -303,6 +304,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   // If it is set, run_pending() returns, and its next call begins with it. The stages of a large
   // configuration change or checkpoint thus have a turn of the main loop each.
   std::function<void()> next_turn_;
+  std::size_t turn_bytes_ = 0;  // of the inputs that this run_pending() has handled
   bool exited_ = false;
   DriverCounters counters_;
 };

@@ -124,6 +124,20 @@ TEST_CASE("driver: the controller does not plan until the sockets are drained") 
   CHECK(bench.driver->counters().steps == 1);
 }
 
+TEST_CASE("driver: a backlog of large messages does not hold the main loop") {
+  DriverBench bench;
+  bench.initialize();
+  constexpr std::uint64_t kMessages = 100;
+  for (std::uint64_t i = 0; i < kMessages; ++i) {
+    bench.driver->on_message({NodeId(9), 3}, std::string(20 * 1024, 'x'));
+  }
+  bench.driver->run_pending(bench.now);
+  CHECK(bench.driver->counters().rejected < kMessages / 4);
+  CHECK(bench.driver->next_deadline() <= bench.now);
+  bench.settle();
+  CHECK(bench.driver->counters().rejected == kMessages);
+}
+
 TEST_CASE("driver: a slow ring change is not a suspension, and does not hide one (R10)") {
   enum class Frozen { nothing, host, corosync };
   const Frozen frozen = GENERATE(Frozen::nothing, Frozen::host, Frozen::corosync);
