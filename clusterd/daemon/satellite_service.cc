@@ -64,7 +64,10 @@ Status SatelliteService::read_nodes(const NodeIdentity& self, Files& files) {
 
 // The keys must follow their replacement even while corosync.conf is invalid.
 SatelliteService::Files SatelliteService::read_files(const NodeIdentity& self, Files files) {
-  Status status = read_nodes(self, files);
+  // Parsing the list of 256 nodes four times a second would be most of an idle daemon's work.
+  const auto conf = corosync::read_corosync_conf_text();
+  Status status = conf && conf.value() == files.conf ? ok_status() : read_nodes(self, files);
+  files.conf = conf && status ? std::optional(conf.value()) : std::nullopt;
   if (const auto secrets = corosync::read_accepted_keys()) {
     files.settings.secrets = secrets.value();
   } else if (!files.settings.listed.empty()) {

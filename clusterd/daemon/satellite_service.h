@@ -41,8 +41,9 @@ class SatelliteService {
  private:
   struct Files {
     satellites::LinkSettings settings;
-    corosync::KnetLinks resolved;  // only on a satellite
-    std::string problem;           // why a part of the settings is the earlier one; usually empty
+    corosync::KnetLinks resolved;     // only on a satellite
+    std::optional<std::string> conf;  // the text of corosync.conf from which these two were read
+    std::string problem;  // why a part of the settings is the earlier one; usually empty
   };
 
   [[nodiscard]] static Status read_nodes(const NodeIdentity& self, Files& files);

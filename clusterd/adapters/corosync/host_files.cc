@@ -83,10 +83,16 @@ Result<SatelliteSection> satellite_section(const CorosyncConf& conf) {
   return Error{fmt::format("a cluster has at most {} nodes", limits::kNodes)};
 }
 
-Result<CorosyncConf> read_corosync_conf() {
+Result<std::string> read_corosync_conf_text() {
   const auto text = read_file(kConfFile);
   if (!text) return text.error();
-  return CorosyncConf(text.value().value_or(""));
+  return text.value().value_or("");
+}
+
+Result<CorosyncConf> read_corosync_conf() {
+  const auto text = read_corosync_conf_text();
+  if (!text) return text.error();
+  return CorosyncConf(text.value());
 }
 
 Result<SatelliteSection> read_satellite_section() {

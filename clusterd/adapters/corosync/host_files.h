@@ -34,6 +34,8 @@ struct SatelliteSection {
 // Returns this host's corosync.conf, which is empty if the file is missing. Fails if it cannot be
 // read.
 [[nodiscard]] Result<CorosyncConf> read_corosync_conf();
+// The same without parsing it.
+[[nodiscard]] Result<std::string> read_corosync_conf_text();
 // Does both.
 [[nodiscard]] Result<SatelliteSection> read_satellite_section();
 
