@@ -85,8 +85,7 @@ std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> SlotDevice::poll(const S
                                                                          std::uint32_t highest,
                                                                          const SlotKeys& keys) {
   const std::uint32_t self = ours.host.node.value;
-  highest = std::max(highest, self);
-  if (highest > kHighestSlot) {
+  if (std::max(highest, self) > kHighestSlot) {
     return fail(PollFailure::unusable,
                 fmt::format("heartbeats support only node ids up to {}", kHighestSlot));
   }

@@ -20,8 +20,9 @@ namespace {
 
 // A frame begins with its HMAC, whose length also keeps Ethernet from padding the frame.
 constexpr std::size_t kFrameHmacSize = 64;
-// The kernel doubles this size, and charges at least 512 bytes for each frame.
-constexpr int kFrameBufferSize = 128 * 1024;
+// The kernel doubles this size, and charges up to 4 KiB for each frame. It then holds the frames of
+// two rounds from the most nodes that a cluster can have.
+constexpr int kFrameBufferSize = 1024 * 1024;
 constexpr int kMaxFramesPerRead = 1024;
 
 std::optional<std::string> frame_hmac(std::string_view key, std::string_view bytes) {
@@ -58,8 +59,11 @@ Result<BridgeSocket> BridgeSocket::open(unsigned index, std::string_view secret)
   opened.socket_.reset(::socket(AF_PACKET, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
   const int fd = opened.socket_.get();
   const sockaddr_ll address = broadcast_address(index);
-  if (fd < 0 ||
-      ::setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &kFrameBufferSize, sizeof kFrameBufferSize) != 0 ||
+  const auto set_buffer = [&](int option) {
+    return ::setsockopt(fd, SOL_SOCKET, option, &kFrameBufferSize, sizeof kFrameBufferSize) == 0;
+  };
+  // Only the first option can exceed net.core.rmem_max, and it needs CAP_NET_ADMIN.
+  if (fd < 0 || (!set_buffer(SO_RCVBUFFORCE) && !set_buffer(SO_RCVBUF)) ||
       ::bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
     return system_error("cannot open a packet socket", errno);
   }

@@ -67,8 +67,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportStorage& body) {
   if (member == nullptr) return notice::sender_not_synced();
   if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
   FlatSet<NodeId> known_alive;
-  for (const auto& [id, node] : state.nodes) {
-    if (sign_of_life(state, id)) known_alive.insert(id);
+  for (const auto& [storage, status] : body.storages) {
+    for (const auto& [id, peer] : status.alive) {
+      if (sign_of_life(state, id)) known_alive.insert(id);
+    }
   }
   const auto before = std::exchange(state.nodes.at(entry.sender).storages, body.storages);
   update_storage_changes(state.nodes.at(entry.sender), before, state.time);

@@ -33,6 +33,37 @@ bool provides(const ClusterState& state, NodeId id, const std::string& storage) 
   return declaration != nullptr && declaration->provides.contains(storage);
 }
 
+// Returns null if the node has not reported on the storage.
+const StorageStatus* status_of(const NodeState& node, const std::string& storage) {
+  const auto status = node.storages.find(storage);
+  return status == node.storages.end() ? nullptr : &status->second;
+}
+
+// Returns the nodes that watch the heartbeats of all others, and that all others watch. If every
+// node did, the load on the storage would grow with the square of their number. Some working
+// satellites are included, because the voters may lack the storage.
+FlatSet<NodeId> observers(const ClusterState& state, const std::string& storage) {
+  constexpr std::size_t kLeastObservers = 8;
+  FlatSet<NodeId> found;
+  std::size_t working = 0;
+  for (const auto& [id, node] : state.nodes) {
+    const bool is_voter = !is_satellite(state, id);
+    if ((!is_voter && working >= kLeastObservers) || !provides(state, id, storage)) continue;
+    const StorageStatus* status = status_of(node, storage);
+    const bool works =
+        synced_member(state, id) != nullptr && (status == nullptr || status->problem.empty());
+    if (is_voter || works) found.insert(id);
+    if (works) ++working;
+  }
+  return found;
+}
+
+// Every node watches such a member, so that it can prove that it could take its VMs (R38).
+bool has_lost(const NodeState& node, const WatchedPeer& peer, const std::string& storage) {
+  const StorageStatus* status = status_of(node, storage);
+  return peer.presence == Presence::in_ring && status != nullptr && status->lost;
+}
+
 }  // namespace
 
 std::map<std::string, std::string> heartbeat_storages(const ClusterState& state, NodeId node) {
@@ -53,9 +84,12 @@ ConfigureHeartbeat heartbeat_configuration(const ClusterState& state, const Node
   for (const auto& [name, path] : heartbeat_storages(state, self.node)) {
     WatchedStorage& storage = request.storages[name];
     storage.path = path;
+    const FlatSet<NodeId> watchers = observers(state, name);
     for (const auto& [id, node] : state.nodes) {
       if (id == self.node || !provides(state, id, name)) continue;
-      if (const auto peer = watched_peer(state, id)) storage.others[id] = *peer;
+      const auto peer = watched_peer(state, id);
+      const bool is_observed = watchers.contains(self.node) || watchers.contains(id);
+      if (peer && (is_observed || has_lost(node, *peer, name))) storage.others[id] = *peer;
     }
   }
   return request;

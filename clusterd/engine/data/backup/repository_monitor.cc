@@ -32,6 +32,13 @@ void keep_minor_changes(RepositoryCheck& check, const RepositoryCheck& last) {
   }
 }
 
+// All nodes together check a repository about once a second at most.
+Duration check_interval(const ClusterState& state) {
+  constexpr std::size_t kNodesPerInterval = 32;
+  const std::size_t intervals = (state.nodes.size() + kNodesPerInterval - 1) / kNodesPerInterval;
+  return kResourceCheckInterval * static_cast<Duration::rep>(intervals);
+}
+
 std::optional<VmId> first_protected(const ClusterState& state, const std::set<VmId>& vms,
                                     const std::string& repository) {
   for (const VmId& vm : vms) {
@@ -63,7 +70,8 @@ void RepositoryMonitor::on(StepContext& context, const RepositoryChecked& event,
   check.shares_with =
       first_protected(context.state(), readiness.vms_on(event.file_systems), event.name);
   const bool hangs = check.error == BackupError::timed_out;
-  watched.due = context.now() + (hangs ? kPauseAfterHang : kResourceCheckInterval);
+  const Duration interval = check_interval(context.state());
+  watched.due = context.now() + (hangs ? std::max(kPauseAfterHang, interval) : interval);
   watched.result = std::move(check);
 }
 

@@ -22,7 +22,7 @@ TEST_CASE("bridge socket: only authentic frames are received, and a flood is rep
   CHECK(received.payloads == std::vector<std::string>{"authentic"});
   CHECK_FALSE(received.overloaded);
 
-  for (int count = 0; count < 2000; ++count) guest.value().broadcast("forged");
+  for (int count = 0; count < 8000; ++count) guest.value().broadcast("forged");
   CHECK(own.value().receive().overloaded);
   CHECK_FALSE(own.value().receive().overloaded);
 }

@@ -77,6 +77,31 @@ TEST_CASE("heartbeat: a node writes on the storages it provides, and watches the
   CHECK(heartbeat_configuration(bench.state(), bench.cluster.host("n4")).storages.empty());
 }
 
+TEST_CASE("heartbeat: most satellites watch another one only if that is needed") {
+  Bench bench;
+  for (std::uint32_t id = 5; id <= 20; ++id) {
+    bench.cluster.node("n" + std::to_string(id), kSan);
+    bench.state().satellites.nodes[NodeId(id)];
+  }
+  const auto watches = [&](const std::string& node, std::uint32_t other) {
+    const auto request = heartbeat_configuration(bench.state(), bench.cluster.host(node));
+    return request.storages.at("san").others.contains(NodeId(other));
+  };
+  CHECK(watches("n1", 20));
+  CHECK(watches("n5", 20));
+  CHECK(watches("n19", 1));
+  CHECK_FALSE(watches("n19", 20));
+  SECTION("it has lost the storage") {
+    bench.cluster.node_state("n20").storages["san"].lost = true;
+  }
+  SECTION("too few other satellites can use the storage") {
+    for (std::uint32_t id = 5; id < 15; ++id) {
+      bench.cluster.node_state("n" + std::to_string(id)).storages["san"].problem = "denied";
+    }
+  }
+  CHECK(watches("n19", 20));
+}
+
 TEST_CASE("heartbeat: confirm-dead is rejected for a lost node that still writes") {
   Bench bench;
   bench.cluster.lose("n3");
