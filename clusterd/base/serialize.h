@@ -6,6 +6,9 @@
 // little-endian and have a fixed width. A container starts with a 32-bit count, and a variant with
 // its index. Only ordered containers are supported, so equal values give equal bytes.
 //
+// From feature level kPackedLevel on, a large IdSet or GroupedMap is packed: it has kPackedMark
+// instead of its count, and then its words or groups.
+//
 // Messages, the log and digests must mean the same to daemons of different versions. A struct that
 // gains members declares how many of them each feature level has (model/feature_level.h):
 //     static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 7 : 8; }
@@ -38,6 +41,7 @@
 
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/flat_map.h"
+#include "clusterd/base/id_set.h"
 #include "clusterd/base/journal.h"
 #include "clusterd/base/large_variant.h"
 #include "clusterd/base/notice.h"
@@ -47,6 +51,8 @@
 #include "clusterd/base/uuid.h"
 
 namespace clusterd {
+
+inline constexpr std::uint32_t kPackedLevel = 3;
 
 namespace serialize_detail {
 template <class T>
@@ -74,6 +80,8 @@ struct is_set<std::set<T>> : std::true_type {};
 template <class T>
 struct is_set<FlatSet<T>> : std::true_type {};
 template <class T>
+struct is_set<IdSet<T>> : std::true_type {};
+template <class T>
 struct is_map : std::false_type {};
 template <class K, class V>
 struct is_map<std::map<K, V>> : std::true_type {};
@@ -81,6 +89,8 @@ template <class K, class V>
 struct is_map<FlatMap<K, V>> : std::true_type {};
 template <class K, class V>
 struct is_map<SharedMap<K, V>> : std::true_type {};
+template <class K, class V>
+struct is_map<GroupedMap<K, V>> : std::true_type {};
 template <class T>
 struct is_map<Journal<T>> : std::true_type {};
 template <class T>
@@ -135,6 +145,31 @@ concept shortens = requires(Sink sink) {
   sink.shorten(std::string_view());
 };
 
+inline constexpr std::uint32_t kPackedMark = 0xffffffff;
+inline constexpr std::size_t kLargestUnpacked = 32;  // ids
+
+// A word takes as many bytes as three ids.
+template <class Id>
+bool should_pack(const IdSet<Id>& set) {
+  return set.size() > std::max(kLargestUnpacked, 3 * set.words().size());
+}
+template <class Id, class T>
+bool should_pack(const GroupedMap<Id, T>& map) {
+  return map.size() > std::max(kLargestUnpacked, 2 * map.groups().size());
+}
+
+template <class T>
+concept is_packable = requires(const T& value) {
+  should_pack(value);
+};
+
+// Without a level, a digest is that of level 1.
+template <class Sink>
+bool may_pack(const Sink& sink) {
+  if constexpr (has_level<Sink>) return sink.level() >= kPackedLevel;
+  return !only_hashes<Sink>;
+}
+
 template <bool kIsNewer, class Member>
 bool is_unused(const std::pair<const Member*, const Member*>& value_and_default) {
   if constexpr (kIsNewer) return *value_and_default.first == *value_and_default.second;
@@ -163,6 +198,10 @@ void visit_grown(const T& value, const Visit& visit) {
 // Writes a container, a variant, a pair or a struct.
 template <class Sink, class T>
 void write_parts(Sink& sink, const T& value);
+
+// Writes an IdSet or a GroupedMap.
+template <class Sink, class T>
+void write_packable(Sink& sink, const T& value);
 
 // Writes the canonical encoding of `value` to `sink`. Cannot fail.
 template <class Sink, class T>
@@ -208,6 +247,8 @@ void write(Sink& sink, const T& value) {
   } else if constexpr (is_optional<T>::value) {
     write(sink, value.has_value());
     if (value) write(sink, *value);
+  } else if constexpr (is_packable<T>) {
+    value.empty() ? write(sink, std::uint32_t{0}) : write_packable(sink, value);
   } else if constexpr (is_container<T>) {
     write(sink, static_cast<std::uint32_t>(value.size()));
     if (!value.empty()) write_parts(sink, value);
@@ -393,6 +434,40 @@ class Reader {
       if (ok_) read(value[number]);
     }
   }
+  template <class Id>
+  void read_parts(IdSet<Id>& value) {
+    read_packable<typename IdSet<Id>::Words, FlatSet<Id>>(value, IdSet<Id>::from_words,
+                                                          [&](Id id) { value.insert(id); });
+  }
+  template <class Id, class V>
+  void read_parts(GroupedMap<Id, V>& value) {
+    using Map = GroupedMap<Id, V>;
+    read_packable<typename Map::Groups, FlatMap<Id, V>>(value, Map::from_groups, [&](auto& entry) {
+      value.insert_or_assign(entry.first, std::move(entry.second));
+    });
+  }
+  template <class Packed, class Unpacked, class T, class Unpack, class Add>
+  void read_packable(T& value, const Unpack& unpack, const Add& add) {
+    using namespace serialize_detail;
+    value.clear();
+    const bool is_packed = rest_.starts_with("\xff\xff\xff\xff");
+    if (is_packed) {
+      rest_.remove_prefix(sizeof kPackedMark);
+      Packed packed;
+      read(packed);
+      std::optional<T> unpacked = ok_ ? unpack(std::move(packed)) : std::nullopt;
+      if (unpacked) value = std::move(*unpacked);
+    } else {
+      Unpacked elements;
+      read(elements);
+      for (auto& element : elements) add(element);
+    }
+    // One value has one encoding, with two exceptions: an older recording packs nothing, and a
+    // map has fewer groups after its texts were shortened.
+    const bool is_due = level_ >= kPackedLevel && should_pack(value);
+    const bool may_be_unpacked = !is_due || layout_ == Layout::sized || is_map<T>::value;
+    if (is_packed ? !is_due : !may_be_unpacked) ok_ = false;
+  }
   template <class T>
   void read_struct(T& value) {
     if (layout_ == Layout::plain) {
@@ -486,6 +561,40 @@ class StringSink {
     expect(std::max({more, used_ / 2, kMinGrowth}));
   }
 };
+
+namespace serialize_detail {
+struct ComparedBytes : StringSink {
+  static constexpr bool kCompares = true;
+};
+}  // namespace serialize_detail
+
+template <class Sink, class T>
+void write_packable(Sink& sink, const T& value) {
+  using namespace serialize_detail;
+  if constexpr (is_map<T>::value && compares<Sink>) {
+    // The groups depend on DisplayText, which must not affect a digest.
+    if (may_pack(sink) && value.size() > kLargestUnpacked) {
+      FlatMap<std::string, IdSet<typename T::key_type>> merged;
+      for (const auto& [ids, element] : value.groups()) {
+        ComparedBytes key;
+        write(key, element);
+        merged[std::move(key).take()].merge(ids);
+      }
+      write(sink, kPackedMark);
+      return write(sink, merged);
+    }
+  }
+  if (!may_pack(sink) || !should_pack(value)) {
+    write(sink, static_cast<std::uint32_t>(value.size()));
+    return write_parts(sink, value);
+  }
+  write(sink, kPackedMark);
+  if constexpr (is_map<T>::value) {
+    write(sink, value.groups());
+  } else {
+    write(sink, value.words());
+  }
+}
 
 // Returns the plain encodings of the values, one after the other. Cannot fail.
 template <class... Ts>

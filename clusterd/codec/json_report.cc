@@ -212,6 +212,11 @@ static void describe(JsonObject& out, const StartBlockedReport& blocked) {
   out("attempts", blocked.attempts);
 }
 
+static void describe(JsonObject& out, const NodeIdRange& range) {
+  out("first", range.first.value);
+  out("last", range.last.value, "The range includes this id.");
+}
+
 static void describe(JsonObject& out, const ReadinessReport::Problem& problem) {
   out("node", problem.node);
   out("readiness",
@@ -221,11 +226,15 @@ static void describe(JsonObject& out, const ReadinessReport::Problem& problem) {
   out("kind", or_null(problem.kind));
   out("resource", or_null(problem.resource));
   out("reason", problem.reason);
+  out("other_nodes", problem.other_nodes,
+      "The ids of further nodes with this problem. Only the status of a cluster with more than 32 "
+      "nodes has any.");
 }
 
 static void describe(JsonObject& out, const ReadinessReport& readiness) {
   out("best", readiness.best, "The best result among the nodes on which the VM is not active.");
-  out("ready", readiness.ready);
+  out("ready", readiness.ready, "The status of the whole cluster names at most 32 nodes.");
+  out("ready_count", readiness.ready_count);
   out("problems", readiness.problems);
 }
 

@@ -275,6 +275,12 @@ class StatusReader {
              .cause = problem.choice<CheckCause>("cause").value_or(CheckCause::undetermined),
              .reason =
                  notice::external_message(reason ? reason->text("message", limits::kText) : "")});
+        for (const Object& range : problem.objects("other_nodes")) {
+          const auto id = [&](const char* key) {
+            return NodeId(static_cast<std::uint32_t>(range.number(key, 0xffffffff)));
+          };
+          vm.readiness->problems.back().other_nodes.push_back({id("first"), id("last")});
+        }
       }
     }
     if (const auto definition = object.object("definition")) {

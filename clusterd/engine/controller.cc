@@ -152,7 +152,7 @@ class Controller::Impl final : public StepContext, public Components {
     reconfigurations.reconcile(*this,
                                [&](const VmId& vm) { return ends_capture(vm, VmOpKind::migrate); });
     vms.dispatch(*this, [&](const VmId& vm, VmOpKind op) {
-      return ends_capture(vm, op) || reconfigurations.delays(vm, op);
+      return ends_capture(vm, op) || reconfigurations.delays(vm, op) || readiness.delays(*this, vm);
     });
     fences.dispatch(*this);
 

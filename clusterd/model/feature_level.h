@@ -17,7 +17,8 @@
 
 namespace clusterd {
 
-// Level 2 added HealthPolicy::memory_dump, and level 3 added satellites.
+// Level 2 added HealthPolicy::memory_dump, and level 3 added satellites, packed sets of nodes
+// and FenceDevice::dedicated_port.
 inline constexpr std::uint32_t kFeatureLevel = 3;
 
 }  // namespace clusterd

@@ -6,6 +6,9 @@ namespace clusterd {
 
 namespace {
 
+// write_packable() compares these without a feature level.
+static_assert(!serialize_detail::has_grown<NeedProblem> && !serialize_detail::has_grown<DiskAlias>);
+
 struct Comparison : LevelSink<Hasher> {
   using LevelSink::LevelSink;
   static constexpr bool kCompares = true;

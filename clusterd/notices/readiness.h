@@ -72,8 +72,8 @@ CLUSTERD_NOTICE(accept_storage_vm_active, (vm, node),
 CLUSTERD_NOTICE(progress_resource_checks, (nodes), "Waiting for the resource checks of {nodes}");
 
 // Results of `clusterctl doctor`.
-CLUSTERD_NOTICE(doctor_node_not_ready, (node, vms, problem),
-                "{node} is not ready for {vms}: {problem}");
+CLUSTERD_NOTICE(doctor_node_not_ready, (node, others, vms, problem),
+                "{node} is not ready for {vms}{others:?, nor are % more nodes}: {problem}");
 CLUSTERD_NOTICE(doctor_readiness_verified, (count),
                 "Another node is verified to have the resources of {count:% VM|% VMs}");
 CLUSTERD_NOTICE(doctor_recheck_failed, (cause),

@@ -22,7 +22,8 @@ CLUSTERD_NOTICE(create_unfinished, (vm, path),
 CLUSTERD_NOTICE(
     create_done, (vm, path),
     "{vm} is declared. Keep {path} with your other files, and edit it to change the VM");
-CLUSTERD_NOTICE(create_node_not_ready, (vm, node, problem),
-                "Warning: {node} is not ready to run {vm}: {problem}");
+CLUSTERD_NOTICE(
+    create_node_not_ready, (vm, node, others, problem),
+    "Warning: {node} is not ready to run {vm}{others:?, nor are % more nodes}: {problem}");
 
 }  // namespace clusterd::notice

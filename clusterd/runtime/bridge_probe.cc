@@ -59,13 +59,15 @@ std::set<NodeId> nodes_off_bridge(const ClusterState& state, const std::string& 
   std::set<NodeId> nodes;
   std::map<Digest, Need> known;
   for (const auto& [id, vm] : state.vms) {
-    for (const auto& [node, problems] : vm.readiness.unready) {
+    for (const auto& [unready, problems] : vm.readiness.unready.groups()) {
       for (const NeedProblem& problem : problems) {
         const bool is_down = problem.cause == CheckCause::no_uplink;
         if (!is_down && problem.cause != CheckCause::missing) continue;
         if (!known.contains(problem.need)) known.merge(needs_of(state, vm));
         const Need& need = known[problem.need];
-        if (need.name == bridge || (is_down && need.kind == NeedKind::network)) nodes.insert(node);
+        if (need.name == bridge || (is_down && need.kind == NeedKind::network)) {
+          for (const NodeId node : unready) nodes.insert(node);
+        }
       }
     }
   }

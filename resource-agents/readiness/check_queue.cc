@@ -11,7 +11,11 @@ void CheckQueue::request(const CheckResources& request) {
     Entry& entry = entries_.try_emplace(key, Entry{need}).first->second;
     entry.reported.reset();
     entry.outdated = running_.contains(key);
+    // A start may be waiting for this result, so it goes before the repetitions.
     enqueue(key, entry);
+    auto& waiting = lanes_[entry.route.lane].waiting[entry.route.place];
+    if (!waiting.empty() && waiting.back() == key) waiting.pop_back();
+    waiting.push_front(key);
   }
 }
 
@@ -21,12 +25,46 @@ void CheckQueue::repeat(const std::function<bool(const Need&)>& selected) {
   }
 }
 
+void CheckQueue::begin_round() {
+  // By the lane, and by whether the need has a problem.
+  std::map<std::pair<std::string, bool>, std::map<std::uint64_t, Digest>> samples;
+  for (auto& [key, entry] : entries_) {
+    entry.is_in_sample = false;
+    if (!entry.route.is_sampled) {
+      enqueue(key, entry);
+      continue;
+    }
+    const bool has_problem =
+        entry.reported && (entry.reported->cause != CheckCause::none || entry.reported->shortage);
+    auto& sample = samples[{entry.route.lane, has_problem}];
+    sample[entry.sequence] = key;
+    if (sample.size() > kSampleSize) sample.erase(std::prev(sample.end()));
+  }
+  for (const auto& [lane, sample] : samples) {
+    for (const auto& [sequence, key] : sample) {
+      Entry& entry = entries_.at(key);
+      entry.is_in_sample = true;
+      enqueue(key, entry);
+    }
+  }
+}
+
+void CheckQueue::check_changed_lanes() {
+  if (changed_lanes_.empty()) return;
+  const std::set<std::string> changed = std::exchange(changed_lanes_, {});
+  for (auto& [key, entry] : entries_) {
+    if (!changed.contains(entry.route.lane)) continue;
+    if (!std::exchange(entry.is_in_sample, false)) enqueue(key, entry);
+  }
+}
+
 void CheckQueue::enqueue(Digest key, Entry& entry) {
   if (std::exchange(entry.queued, true)) return;
   // A running check keeps its route even if the mounts have changed, so that it never runs twice.
   const auto running = running_.find(key);
-  const Route route = running != running_.end() ? running->second : hooks_.route(entry.need);
-  lanes_[route.lane].waiting[route.place].push_back(key);
+  entry.route = running != running_.end() ? running->second : hooks_.route(entry.need);
+  entry.sequence = ++last_sequence_;
+  lanes_[entry.route.lane].waiting[entry.route.place].push_back(key);
 }
 
 void CheckQueue::finish(Digest key, const ResourceResult& result) {
@@ -39,6 +77,9 @@ void CheckQueue::finish(Digest key, const ResourceResult& result) {
 void CheckQueue::report(Digest key, const ResourceResult& result) {
   const auto entry = entries_.find(key);
   if (entry == entries_.end() || entry->second.reported == result) return;
+  if (entry->second.is_in_sample && entry->second.reported) {
+    changed_lanes_.insert(entry->second.route.lane);
+  }
   entry->second.reported = result;
   hooks_.report(key, result);
 }
@@ -52,10 +93,11 @@ void CheckQueue::start_checks(const std::string& name, Lane& lane, Instant now) 
     }
     const Digest key = place->second.front();
     place->second.pop_front();
-    // A need that was forgotten and requested again may be in two queues.
+    // A need that was requested again may be queued twice.
     const auto entry = entries_.find(key);
     if (entry != entries_.end() && entry->second.queued &&
-        running_.try_emplace(key, Route{name, place->first}).second) {
+        running_.try_emplace(key, Route{name, place->first, entry->second.route.is_sampled})
+            .second) {
       entry->second.queued = false;
       lane.running[place->first] = {key, now + kResourceCheckTimeout};
       hooks_.start(key, entry->second.need);
@@ -65,6 +107,7 @@ void CheckQueue::start_checks(const std::string& name, Lane& lane, Instant now) 
 }
 
 std::optional<Instant> CheckQueue::advance(Instant now) {
+  check_changed_lanes();
   std::optional<Instant> next;
   const auto time_out = [&](const std::deque<Digest>& keys) {
     for (const Digest key : keys) report(key, {CheckCause::timeout});
@@ -87,7 +130,7 @@ std::optional<Instant> CheckQueue::advance(Instant now) {
     for (const auto& [place, keys] : lane.waiting) time_out(keys);
   }
   std::erase_if(lanes_, [](const auto& lane) { return lane.second.running.empty(); });
-  return next;
+  return changed_lanes_.empty() ? next : now;
 }
 
 }  // namespace clusterd::readiness

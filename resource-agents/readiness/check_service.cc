@@ -107,7 +107,7 @@ class Service {
       if (now >= periodic) {
         periodic = now + kResourceCheckInterval;
         find_qemu_user();
-        queue_.repeat([](const Need&) { return true; });
+        queue_.begin_round();
         follow_upgrades();
       }
       if (!changed_.empty() && now >= changed_at_ + kEventDelay) repeat_changed();
@@ -202,11 +202,13 @@ class Service {
           need.kind == NeedKind::directory ? need.name : directory.string();
       while (mount.has_relative_path() && !mount_points_.contains(mount))
         mount = mount.parent_path();
-      return {mount, need.kind == NeedKind::directory ? need.name : directory.string()};
+      if (need.kind == NeedKind::directory) return {mount, need.name};
+      return {mount, directory.string(), need.kind != NeedKind::program};
     }
     if (need.kind == NeedKind::pool_volume)
-      return {"pool " + need.name.substr(0, need.name.find('/'))};
-    if (need.kind == NeedKind::network_disk) return {"servers " + need.detail(need_detail::kHosts)};
+      return {"pool " + need.name.substr(0, need.name.find('/')), {}, true};
+    if (need.kind == NeedKind::network_disk)
+      return {"servers " + need.detail(need_detail::kHosts), {}, true};
     return {std::string(yaml_value(need.kind)), need.name};
   }
 

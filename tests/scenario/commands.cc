@@ -321,7 +321,8 @@ void Player::add_world() {
                           : w[2] == "journal"              ? NeedKind::directory
                           : either(w[2], "bridge", "disk") ? NeedKind::bridge
                                                            : NeedKind::writable_file;
-    node(w[1]).checker().set_fault(kind, fault);
+    node(w[1]).checker().set_fault(kind, fault,
+                                   w.size() > 4 && either(w[4], "unnoticed", "noticed"));
   };
   // fault n1 sensor psu1 begins|ends
   commands_["fault"] = [this](const Words& w) {

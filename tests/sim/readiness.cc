@@ -90,7 +90,8 @@ void SimChecker::check(const CheckResources& request) {
   if (!std::exchange(repeats_, true)) run_after(kResourceCheckInterval, true);
 }
 
-void SimChecker::set_fault(NeedKind kind, std::optional<SimNeedFault> fault) {
+void SimChecker::set_fault(NeedKind kind, std::optional<SimNeedFault> fault, bool is_unnoticed) {
+  is_unnoticed_ = is_unnoticed;
   env_.need_faults.erase({host_.id, kind});
   if (fault) env_.need_faults[{host_.id, kind}] = *fault;
   repeat_soon();
@@ -105,6 +106,7 @@ void SimChecker::run_after(SimTime delay, bool repeats) {
     if (session != session_) return;
     ResourcesChecked event;
     for (auto& [key, watched] : watched_) {
+      if (is_unnoticed_ && watched.reported) continue;
       const ResourceResult result = result_of(watched.need);
       if (std::exchange(watched.reported, result) != result) event.results[key] = result;
     }

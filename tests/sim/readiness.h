@@ -32,7 +32,8 @@ class SimChecker final : public ResourceChecker {
   void check(const CheckResources& request) override;
 
   // Sets or, with nullopt, ends a fault of this host. The checks notice it shortly afterwards.
-  void set_fault(NeedKind kind, std::optional<SimNeedFault> fault);
+  // With `is_unnoticed`, only requested checks notice any change, until the next call.
+  void set_fault(NeedKind kind, std::optional<SimNeedFault> fault, bool is_unnoticed = false);
   // Repeats all checks, as if those that hung had returned.
   void repeat_soon();
 
@@ -46,6 +47,7 @@ class SimChecker final : public ResourceChecker {
 
   SimEnv& env_;
   SimHost& host_;
+  bool is_unnoticed_ = false;
   Post post_;
   std::uint64_t session_ = 0;
   bool repeats_ = false;

@@ -124,9 +124,9 @@ std::optional<Violation> WaitChecker::check_retries(const ClusterState& state, C
       if (failure == nullptr || class_of(failure->error) != StartErrorClass::node) continue;
       const std::pair observed(failure->at, vm.readiness.version);
       if (readiness_on(vm, node) == Readiness::failed) explained_[{id, node}] = observed;
-      const auto problems = vm.readiness.unready.find(node);
-      const bool passes = problems == vm.readiness.unready.end() ||
-                          problems->second.front().cause == CheckCause::storage_unproven;
+      const NeedProblems& problems = vm.readiness.unready.get(node);
+      const bool passes =
+          problems.empty() || problems.front().cause == CheckCause::storage_unproven;
       const auto earlier = explained_.find({id, node});
       if (!passes || earlier == explained_.end() || earlier->second != observed) continue;
       return Violation{"L5", fmt::format("{} still backs off from {}, which has been repaired",

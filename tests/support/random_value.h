@@ -119,7 +119,12 @@ class RandomValue {
     } else if constexpr (is_map<T>::value) {
       value.clear();
       for (auto n = prng_.below(3); n > 0; --n) {
-        fill(value[make<typename T::key_type>()]);
+        const auto key = make<typename T::key_type>();
+        if constexpr (is_packable<T>) {
+          value.insert_or_assign(key, make<typename T::mapped_type>());
+        } else {
+          fill(value[key]);
+        }
       }
     } else if constexpr (is_variant<T>::value) {
       fill_alternative(value, prng_.below(std::variant_size_v<T>));

@@ -83,9 +83,10 @@ class VmSteps {
     if (!canary_.is_usable()) return skipped(notice::drill_needs_earlier_step());
     const Failure failure = session_.wait_for_status("checked", {}, [&](const StatusReport& now) {
       const auto vm = std::ranges::find(now.vms, canary_.name(), &VmReport::name);
-      if (vm == now.vms.end() || !vm->readiness) return Poll{};
+      const auto host = std::ranges::find(now.nodes, node, &NodeReport::name);
+      if (vm == now.vms.end() || !vm->readiness || host == now.nodes.end()) return Poll{};
       for (const ReadinessReport::Problem& problem : vm->readiness->problems) {
-        if (problem.node != node) continue;
+        if (!problem.concerns(*host)) continue;
         if (problem.reason == notice::need_not_checked) return Poll{problem.reason};
         if (readiness_of(problem.cause) < Readiness::failed) continue;
         const bool is_other_storage = readiness_of(problem.cause) == Readiness::different_storage ||

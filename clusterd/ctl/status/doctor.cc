@@ -333,18 +333,20 @@ void examine_node(const NodeReport& node, bool has_mirrors, Checks& checks) {
 // A VM for which no other node is ready also raises an alarm, which counts as a problem.
 void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Notice>& outdated,
                        Checks& checks) {
-  std::map<std::pair<std::string, std::string>, std::vector<std::string>> affected;
+  using Where = std::tuple<std::string, std::optional<std::size_t>, std::string>;
+  std::map<Where, std::vector<std::string>> affected;
   std::size_t verified = 0;
   for (const VmReport& vm : vms) {
     if (!vm.readiness || vm.desired != DesiredState::running) continue;
     if (vm.readiness->best == Readiness::ready) ++verified;
     for (const ReadinessReport::Problem& problem : vm.readiness->problems) {
-      affected[{problem.node, render(problem.reason)}].push_back(vm.name);
+      affected[{problem.node, problem.count_others(), render(problem.reason)}].push_back(vm.name);
     }
   }
   for (const auto& [where, names] : affected) {
+    const auto& [node, others, reason] = where;
     checks.add("readiness", CheckResult::warning,
-               notice::doctor_node_not_ready(where.first, names, where.second));
+               notice::doctor_node_not_ready(node, others, names, reason));
   }
   if (verified > 0) {
     checks.add("readiness", CheckResult::ok, notice::doctor_readiness_verified(verified));

@@ -78,13 +78,21 @@ bool has_quorum_without(const Json& status, const std::string& name) {
 
 using Faults = std::map<std::string, Notice>;
 
-void add_vm_faults(Faults& faults, const Json& status, const std::string& node) {
+// The status of version 0.1.0 has no `other_nodes`.
+bool concerns(const Json& problem, const Json& node) {
+  for (const Json& range : problem.value("other_nodes", Json::array())) {
+    if (range.at("first") <= node.at("id") && node.at("id") <= range.at("last")) return true;
+  }
+  return problem.at("node") == node.at("name");
+}
+
+void add_vm_faults(Faults& faults, const Json& status, const Json& node) {
   for (const Json& vm : status.at("vms")) {
     if (vm.at("readiness").is_null()) continue;
     for (const Json& problem : vm.at("readiness").at("problems")) {
       // Other unknown results can last, and depend on the placement of the VMs.
       const bool is_pending = problem.at("kind").is_null() || field(problem, "cause") == "timeout";
-      if (field(problem, "node") != node) continue;
+      if (!concerns(problem, node)) continue;
       if (field(problem, "readiness") == "unknown" && !is_pending) continue;
       faults["vm " + field(vm, "name")] =
           notice::update_vm_unready(field(vm, "name"), field(problem, "reason"));
@@ -127,7 +135,7 @@ Faults faults_of(const Json& status, const std::string& name) {
   if (!reason.is_null() && field(reason, "code") != notice::node_in_quarantine.name) {
     faults["hypervisor"] = reported(reason);
   }
-  add_vm_faults(faults, status, name);
+  add_vm_faults(faults, status, node);
   return faults;
 }
 

@@ -185,7 +185,8 @@ void wait_for_first_start(const Options& options, const std::string& name, Contr
   const auto& readiness = std::get<StatusReport>(selected).vms.at(0).readiness;
   if (!readiness) return;
   for (const auto& problem : readiness->problems) {
-    reply.notices.push_back(notice::create_node_not_ready(name, problem.node, problem.reason));
+    reply.notices.push_back(
+        notice::create_node_not_ready(name, problem.node, problem.count_others(), problem.reason));
   }
 }
 

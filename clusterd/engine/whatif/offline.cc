@@ -9,6 +9,7 @@
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/vm/mirrors/assumed_mirrors.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/feature_level.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/whatif.h"
 
@@ -63,7 +64,9 @@ class Offline {
     add_mirrors();
     add_votes(device);
     add_fencing();
-    for (Finding& finding : check_state_limits({}, out_.state.config)) {
+    ClusterState empty;
+    empty.feature_level = kFeatureLevel;
+    for (Finding& finding : check_state_limits(empty, out_.state.config)) {
       out_.findings.push_back(std::move(finding));
     }
     return std::move(out_);
@@ -337,10 +340,14 @@ class Offline {
     known.needs = Digest(1);
     for (const auto& [name, id] : ids_) known.ready.insert(id);
     for (const ReadinessReport::Problem& problem : saved.problems) {
-      const auto node = ids_.find(problem.node);
-      if (node == ids_.end()) continue;
-      known.ready.erase(node->second);
-      known.unready[node->second].push_back({{}, problem.cause, problem.reason.parts.back().text});
+      for (const NodeReport& node : saved_->nodes) {
+        const auto id = problem.concerns(node) ? ids_.find(node.name) : ids_.end();
+        if (id == ids_.end()) continue;
+        known.ready.erase(id->second);
+        NeedProblems found = known.unready.get(id->second);
+        found.push_back({{}, problem.cause, problem.reason.parts.back().text});
+        known.unready.insert_or_assign(id->second, std::move(found));
+      }
     }
   }
 
@@ -350,7 +357,7 @@ class Offline {
     known.ready.clear();
     const std::string& text = reason.parts.back().text;
     for (const auto& [name, id] : ids_) {
-      known.unready[id] = {NeedProblem{{}, CheckCause::different_storage, text}};
+      known.unready.insert_or_assign(id, {NeedProblem{{}, CheckCause::different_storage, text}});
     }
   }
 

@@ -196,13 +196,13 @@ void doubt_missing_replicas(ClusterState& state, const VmId& id, const VmReplica
   const auto is_outdated = [&](const NeedProblem& problem) {
     return problem.cause == CheckCause::missing && replicas.contains(problem.need);
   };
-  if (std::ranges::none_of(vm.readiness.unready.at(receiver->node), is_outdated)) return;
-  for (auto& [node, problems] : state.vms.at(id).readiness.unready) {
+  if (std::ranges::none_of(vm.readiness.unready.get(receiver->node), is_outdated)) return;
+  state.vms.at(id).readiness.unready.edit_each([&](NodeId, NeedProblems& problems) {
     for (NeedProblem& problem : problems) {
       if (is_outdated(problem)) problem = {problem.need, CheckCause::storage_unproven};
     }
     std::ranges::stable_sort(problems, std::greater{}, &NeedProblem::cause);
-  }
+  });
 }
 
 // A recovered VM has the size of its point, and needs no declared disk that the point lacks.
@@ -226,14 +226,10 @@ ClusterState as_recovered(ClusterState state, const ReplicaObservations& observe
     if (!omitted.empty()) forget_partial_disks(state, omitted);
     if (needs.empty()) continue;
     VmReadiness& readiness = state.vms.at(id).readiness;
-    for (auto [node, problems] : std::exchange(readiness.unready, {})) {
+    readiness.unready.edit_each([&](NodeId node, NeedProblems& problems) {
       std::erase_if(problems, [&](const NeedProblem& one) { return needs.contains(one.need); });
-      if (problems.empty()) {
-        readiness.ready.insert(node);
-      } else {
-        readiness.unready[node] = std::move(problems);
-      }
-    }
+      if (problems.empty()) readiness.ready.insert(node);
+    });
   }
   return state;
 }

@@ -243,21 +243,49 @@ constexpr VmStatus enum_last(VmStatus) {
   return VmStatus::held;
 }
 
+struct NodeIdRange {
+  NodeId first;
+  NodeId last;  // belongs to the range
+
+  CLUSTERD_FIELDS(s.first, s.last);
+};
+
+// The status of a larger cluster does not list every node for every VM.
+inline constexpr std::size_t kMaxListedNodes = 32;
+
 // Whether other nodes have the resources of a VM (R33). It covers the nodes that accept VMs and
 // that the VM's placement rules allow.
 struct ReadinessReport {
   Readiness best = Readiness::failed;  // among the nodes on which the VM is not active
-  std::vector<std::string> ready;
+  std::vector<std::string> ready;      // in a status, at most kMaxListedNodes
   struct Problem {
     std::string node;
     CheckCause cause = CheckCause::undetermined;
     std::string kind;  // a NeedKind; empty if the node has not reported yet
     std::string resource;
     Notice reason;
-    CLUSTERD_FIELDS(s.node, s.cause, s.kind, s.resource, s.reason);
+    // Further nodes with this problem, in ascending order. Only the status of a cluster with more
+    // than kMaxListedNodes has any, and they never include the VM's own node.
+    std::vector<NodeIdRange> other_nodes{};
+
+    [[nodiscard]] bool concerns(const NodeReport& other) const {
+      for (const NodeIdRange& range : other_nodes) {
+        if (range.first <= other.id && other.id <= range.last) return true;
+      }
+      return node == other.name;
+    }
+    [[nodiscard]] std::optional<std::size_t> count_others() const {
+      std::size_t count = 0;
+      for (const NodeIdRange& range : other_nodes)
+        count += range.last.value - range.first.value + 1;
+      return count == 0 ? std::nullopt : std::optional(count);
+    }
+
+    CLUSTERD_FIELDS(s.node, s.cause, s.kind, s.resource, s.reason, s.other_nodes);
   };
   std::vector<Problem> problems;
-  CLUSTERD_FIELDS(s.best, s.ready, s.problems);
+  std::uint32_t ready_count = 0;
+  CLUSTERD_FIELDS(s.best, s.ready, s.problems, s.ready_count);
 };
 
 enum class FirmwareStatus : std::uint8_t {

@@ -142,6 +142,9 @@ struct Loss {
 // The least time between the two "off" results that replace a fence (R18). A BMC that is resetting,
 // or that replies from a cache, may report "off" once.
 inline constexpr Duration kOffInterval{1000};
+// The interval of a pre-check whose devices all have `dedicated_port`. A fault of a shared port can
+// silence the host and reset its BMC together.
+inline constexpr Duration kShortOffInterval{500};
 // The time between two queries of an absent node that has not been found off.
 inline constexpr Duration kPowerQueryInterval{5000};
 

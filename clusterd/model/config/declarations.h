@@ -283,6 +283,7 @@ struct FenceDevice {
   std::uint32_t parallel_calls = 1;            // to the same endpoint (fence_endpoint.h)
   std::string description{};
   std::optional<bool> survives_host{};  // nullopt: as outlives_its_host() knows it for the agent
+  bool dedicated_port = false;          // the device shares no network port with its host
 
   CLUSTERD_KEYS(Key("agent", s.agent, as::kName.required()),
                 Key("options", s.options, as::text(limits::kName)),
@@ -290,7 +291,8 @@ struct FenceDevice {
                 Key("retries", s.retries, as::kRetries),
                 Key("parallel_calls", s.parallel_calls, as::count(1, limits::kTries)),
                 Key("description", s.description, as::kDescription),
-                Key("survives_host", s.survives_host));
+                Key("survives_host", s.survives_host), Key("dedicated_port", s.dedicated_port));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 8 : 9; }
   friend bool operator==(const FenceDevice&, const FenceDevice&) = default;
 };
 

@@ -16,6 +16,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/fields.h"
+#include "clusterd/base/id_set.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
@@ -173,9 +174,9 @@ struct VmReadiness {
   std::uint32_t version = 0;  // counts the changes of `needs` and `storage`
   StorageReference storage;
   bool accepted = false;  // by `vm accept-storage`: the recorder is to record its present storage
-  FlatSet<NodeId> ready;
-  FlatMap<NodeId, NeedProblems> unready;
-  FlatMap<NodeId, DiskAliases> aliases{};  // only of the nodes that have found some
+  IdSet<NodeId> ready;
+  GroupedMap<NodeId, NeedProblems> unready;
+  GroupedMap<NodeId, DiskAliases> aliases{};  // only of the nodes that have found some
 
   CLUSTERD_FIELDS(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases);
   friend bool operator==(const VmReadiness&, const VmReadiness&) = default;

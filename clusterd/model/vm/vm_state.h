@@ -40,7 +40,7 @@ struct VmState {
   std::map<NodeBoot, ObservedState> holders;
   // Nodes that have not yet reported whether they run this newly declared VM. It may start when
   // each of them has reported or cannot be running it (see missing_report).
-  FlatSet<NodeId> awaiting;
+  IdSet<NodeId> awaiting;
   std::optional<VmOperation> operation;
   // Set by `vm start|stop|manage|unmanage`. Overrides `declared` until the declaration changes.
   std::optional<DesiredState> commanded;

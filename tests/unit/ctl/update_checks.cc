@@ -122,6 +122,17 @@ TEST_CASE("update: a node is ready when it has no fault that it lacked before") 
         .problems = {{"n1", CheckCause::missing, "disk", "/a", notice::external_message("x")}}};
     expected = notice::update_vm_unready("db", "x");
   }
+  SECTION("a disk that other nodes lack too") {
+    status.vms = {{.name = "db"}};
+    node.id = NodeId(7);
+    status.vms[0].readiness = ReadinessReport{.problems = {{"n2",
+                                                            CheckCause::missing,
+                                                            "disk",
+                                                            "/a",
+                                                            notice::external_message("x"),
+                                                            {{NodeId(5), NodeId(7)}}}}};
+    expected = notice::update_vm_unready("db", "x");
+  }
   SECTION("the watchdog, which is armed only after the drain") {
     node.watchdog.reset();
     node.state = NodeStatus::maintenance;

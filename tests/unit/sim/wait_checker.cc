@@ -37,10 +37,10 @@ TEST_CASE("wait checker: L5 catches a back-off that outlives its cause") {
                                     .at = state.time,
                                     .retry_at = state.time + seconds(60)};
   vm.readiness.needs = Digest(1);
-  vm.readiness.unready[node] = {{Digest(1), CheckCause::missing}};
+  vm.readiness.unready.insert_or_assign(node, {{Digest(1), CheckCause::missing}});
   WaitChecker checker(cluster);
   CHECK_FALSE(checker.check_retries(state, state.time));
-  vm.readiness.unready[node] = {{Digest(1), CheckCause::storage_unproven}};
+  vm.readiness.unready.insert_or_assign(node, {{Digest(1), CheckCause::storage_unproven}});
   CHECK(checker.check_retries(state, state.time));
 }
 

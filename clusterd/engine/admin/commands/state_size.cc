@@ -48,6 +48,8 @@ constexpr std::size_t kAcknowledgementAllowance =
 constexpr std::size_t kMirrorAllowance = 2048 + kTaskAllowance + 4 * kMirrorProblemLimit;
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
+// The nodes are assumed to reach at most this many different conclusions about a VM's readiness.
+constexpr std::size_t kMaxConclusions = 32;
 
 std::size_t drill_allowance(const Configuration& config, std::size_t nodes) {
   std::size_t proofs = 2 * nodes + 1;
@@ -135,12 +137,16 @@ DeclaredSize declared_size(const Configuration& config) {
   return size;
 }
 
-// Returns encoded_size(config).
-std::size_t stored_size(Configuration config) {
+// Returns the encoded size of `config`. It omits the members that a daemon of this cluster may not
+// know, because all replicas must get the same result. Release 0.1.0 counts those of level 2.
+std::size_t stored_size(const ClusterState& state, Configuration config) {
   const std::size_t vms = declared_size(config).encoded;
   config.vms.clear();
   config.domain_xml.clear();
-  return encoded_size(config) + vms;
+  CountingSink counter;
+  LevelSink sink(counter, std::max(state.feature_level, 2U));
+  write(sink, config);
+  return counter.total + vms;
 }
 
 // A VM that may be active keeps its old disks, and its record (tombstone) if it is deleted.
@@ -233,7 +239,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
                      kRecordedXmlLimit + kFormerDisksLimit + kFormerStorageLimit + kRestoresLimit +
                      (kEndedTaskLimit + kVmCommandTaskLimit + nodes) * kTaskAllowance +
-                     nodes * kNodeAllowance + stored_size(config);
+                     nodes * kNodeAllowance + stored_size(state, config);
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
@@ -260,7 +266,11 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
     size += nodes * (encoded_size(name) + encoded_size(HeldResource{}) + kResourceProblemLimit);
   }
   const DeclaredSize declared = declared_size(config);
-  size += declared.bytes + nodes * declared.per_node + config.vms.size() * vm_allowance(nodes);
+  const bool is_packed = state.feature_level >= kPackedLevel;
+  const std::size_t conclusions = is_packed ? std::min(nodes, kMaxConclusions) : nodes;
+  // In the worst case, no set of nodes is large enough to be packed.
+  const std::size_t per_vm = vm_allowance(nodes) + (nodes - conclusions) * sizeof(NodeId);
+  size += declared.bytes + conclusions * declared.per_node + config.vms.size() * per_vm;
   return size + retained(state, config, nodes);
 }
 
@@ -281,8 +291,8 @@ std::vector<Finding> check_state_limits(const ClusterState& state, const Configu
     if (!row.limit || after <= std::max(*row.limit, (state.config.*row.stored).size())) return;
     findings.push_back({row.key, notice::state_entry_limit(after, *row.limit)});
   });
-  const std::size_t stored = stored_size(next);
-  if (stored > limits::kDeclarations && stored > stored_size(state.config)) {
+  const std::size_t stored = stored_size(state, next);
+  if (stored > limits::kDeclarations && stored > stored_size(state, state.config)) {
     findings.push_back(
         {"vms", notice::state_size_limit(Bytes{stored}, Bytes{stored}, next.vms.size(),
                                          Bytes{limits::kDeclarations})});

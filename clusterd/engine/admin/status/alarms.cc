@@ -334,6 +334,7 @@ void add_readiness_alarms(const ClusterState& state, const StatusReport& report,
     Notice example;
     NamedVms vms{};
     std::set<std::string> nodes{};
+    std::set<std::pair<NodeId, NodeId>> ranges{};  // whose nodes were added
   };
   std::map<std::pair<CheckCause, std::string>, Affected> found;
   const StorageComparisons comparisons(state, report.time);
@@ -349,6 +350,12 @@ void add_readiness_alarms(const ClusterState& state, const StatusReport& report,
       }
       known->second.vms.add(vm.name);
       known->second.nodes.insert(one.node);
+      for (const auto& [first, last] : one.other_nodes) {
+        if (!known->second.ranges.emplace(first, last).second) continue;
+        for (const NodeReport& node : report.nodes) {
+          if (first <= node.id && node.id <= last) known->second.nodes.insert(node.name);
+        }
+      }
     }
   }
   for (const auto& [key, affected] : found) {

@@ -55,7 +55,7 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
     VmReport& added = report.vms.emplace_back(report_vm(state, local, id, outlook, now));
     if (const auto policy = resolved(state, vm)) added.rto = policy->rto;
     added.downtime = downtime.predicted(vm, id);
-    added.readiness = ready_nodes.report(vm);
+    added.readiness = ready_nodes.summary(vm);
     added.measured_downtime = downtime.measured(id, now);
     if (added.state == VmStatus::pending && is_start_overdue(state, id, outlook, now)) {
       overdue.insert(vm.name);

@@ -21,9 +21,7 @@ bool always_excludes_node(ConditionKind kind) {
 bool is_failed_uplink(const ClusterState& state, NodeId node, const ConditionReport& condition) {
   if (condition.kind != ConditionKind::guest_network) return false;
   for (const auto& [id, vm] : state.vms) {
-    const auto problems = vm.readiness.unready.find(node);
-    if (problems == vm.readiness.unready.end()) continue;
-    for (const NeedProblem& problem : problems->second) {
+    for (const NeedProblem& problem : vm.readiness.unready.get(node)) {
       if (problem.cause != CheckCause::no_uplink) continue;
       const auto need = needs_of(state, vm).extract(problem.need);
       if (need && need.mapped().name == condition.subject) return true;

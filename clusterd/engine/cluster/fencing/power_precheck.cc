@@ -21,6 +21,15 @@ BootId boot_to_check(const ClusterState& state, NodeId id) {
   return may_fail_over_early(state, id) ? state.nodes.at(id).boot : BootId{};
 }
 
+Duration off_interval(const ClusterState& state, const std::vector<std::string>& level) {
+  const auto has_dedicated_port = [&](const std::string& name) {
+    const auto device = state.config.fence_devices.find(name);
+    return device != state.config.fence_devices.end() && device->second.dedicated_port;
+  };
+  const bool is_short = !level.empty() && std::ranges::all_of(level, has_dedicated_port);
+  return is_short ? kShortOffInterval : kOffInterval;
+}
+
 }  // namespace
 
 void PowerPrecheck::on(StepContext&, const PeersSilent& event) {
@@ -36,6 +45,7 @@ bool PowerPrecheck::on(StepContext& context, const PowerOperationEnded& event) {
   if (query == nullptr || query->op != event.op) return true;
 
   const Instant now = context.now();
+  const Duration interval = off_interval(context.state(), event.level);
   const auto count = [&](Power power) {
     return std::ranges::count_if(event.statuses, [&](const auto& s) { return s.second == power; });
   };
@@ -51,8 +61,8 @@ bool PowerPrecheck::on(StepContext& context, const PowerOperationEnded& event) {
     check.first_off = now;
     // An agent reads the status at the end of its run, so the interval includes the next run.
     const Duration agent_time = now - query->since;
-    check.phase = Scheduled{now + std::max(kOffInterval - agent_time, Duration(0))};
-  } else if (now - *check.first_off >= kOffInterval && !event.level.empty()) {
+    check.phase = Scheduled{now + std::max(interval - agent_time, Duration(0))};
+  } else if (now - *check.first_off >= interval && !event.level.empty()) {
     check.phase = ConfirmedOff{event.level, now, {}};
   } else {
     check.phase = Scheduled{now};

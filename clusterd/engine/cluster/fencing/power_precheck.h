@@ -1,6 +1,6 @@
 // The power pre-check (R18). When all links to a member fail, its power status is queried before
 // Corosync has removed it. A query changes nothing, so it needs no intent in the log. Two "off"
-// results from one fencing level, one second apart, replace fencing in the view that loses the
+// results from one fencing level, kOffInterval apart, replace fencing in the view that loses the
 // member. A node that has lost its power then fails over without waiting for a fence.
 #pragma once
 

@@ -3,6 +3,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/resources.h"
@@ -31,6 +32,7 @@ std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm
     return notice::migration_abort_target_not_synced(node_name(state, target));
   }
   if (node.facts.no_quorum) return notice::migration_abort_quorum_lost(node_name(state, target));
+  if (auto different = different_storage_on(state, vm, target)) return different;
   return vm_storage().migration_failure(state, vm, target);
 }
 

@@ -13,31 +13,30 @@
 namespace clusterd {
 namespace {
 
-// Returns a condition because of which the VM would be unreachable on the node. With any other
-// condition the VM would still be recovered there, so only the reserve counts those.
-const NodeConditions::value_type* network_fault(const ClusterState& state, const VmState& vm,
-                                                NodeId node) {
-  for (const auto& entry : state.nodes.at(node).conditions) {
-    const auto& [key, condition] = entry;
-    if (key.kind != ConditionKind::guest_network || condition.phase != ConditionPhase::active) {
-      continue;
-    }
-    const bool avoided = policy_of(state.config.cluster.conditions, key) >= ConditionPolicy::avoid;
-    if (avoided && affects(state, key, vm) && !is_widespread(state, key)) return &entry;
-  }
-  return nullptr;
+bool has_holder(const VmState& vm, NodeId node) {
+  return std::ranges::any_of(vm.holders, [&](const auto& one) { return one.first.node == node; });
 }
 
-Readiness best_of(const ClusterState& state, const VmState& vm, const std::vector<NodeId>& nodes) {
-  const auto host = active_on(vm);
-  std::optional<Readiness> best;
-  for (const NodeId node : nodes) {
-    if (host && host->node == node) continue;
-    Readiness here = readiness_on(vm, node);
-    if (network_fault(state, vm, node) != nullptr) here = std::max(here, Readiness::failed);
-    best = std::min(here, best.value_or(Readiness::different_storage));
+// Adds the entries of a node that is not ready. Without `problems`, its check is pending.
+void add_problems(ReadinessReport& report, const std::string& node, const NeedProblems& problems,
+                  const Needs& needs, const VmState& vm) {
+  if (problems.empty()) {
+    report.problems.push_back({node, CheckCause::undetermined, {}, {}, notice::need_not_checked()});
   }
-  return best.value_or(Readiness::failed);
+  for (const NeedProblem& problem : problems) {
+    auto& added = report.problems.emplace_back(
+        ReadinessReport::Problem{node, problem.cause, {}, {}, describe(problem, needs, vm)});
+    const auto need = needs.find(problem.need);
+    if (need == needs.end()) continue;
+    added.kind = yaml_value(need->second.kind);
+    added.resource = need->second.name;
+  }
+}
+
+// Precondition: `id` is greater than all ids in `ranges`.
+void append(std::vector<NodeIdRange>& ranges, NodeId id) {
+  if (ranges.empty() || ranges.back().last.next() != id) ranges.push_back({id, id});
+  ranges.back().last = id;
 }
 
 }  // namespace
@@ -48,6 +47,37 @@ ReadyNodes::ReadyNodes(const ClusterState& state, ClusterTime now) : state_(stat
     if (!host.excluded) accepting_.push_back(std::move(host));
   }
   possible_ = checks_of_any(accepting_);
+  // With any other condition a VM would still be recovered there, so only the reserve counts those.
+  for (const auto& [id, node] : state.nodes) {
+    for (const auto& entry : node.conditions) {
+      const auto& [key, condition] = entry;
+      if (key.kind == ConditionKind::guest_network && condition.phase == ConditionPhase::active &&
+          policy_of(state.config.cluster.conditions, key) >= ConditionPolicy::avoid &&
+          !is_widespread(state, key)) {
+        network_faults_.emplace(id, &entry);
+      }
+    }
+  }
+}
+
+const NodeConditions::value_type* ReadyNodes::network_fault(const VmState& vm, NodeId node) const {
+  const auto [first, end] = network_faults_.equal_range(node);
+  const auto found = std::find_if(
+      first, end, [&](const auto& fault) { return affects(state_, fault.second->first, vm); });
+  return found == end ? nullptr : found->second;
+}
+
+Readiness ReadyNodes::best_of(const VmState& vm, const std::vector<NodeId>& nodes) const {
+  const auto host = active_on(vm);
+  std::optional<Readiness> best;
+  for (const NodeId node : nodes) {
+    if (host && host->node == node) continue;
+    Readiness here = readiness_on(vm, node);
+    if (network_fault(vm, node) != nullptr) here = std::max(here, Readiness::failed);
+    best = std::min(here, best.value_or(Readiness::different_storage));
+    if (best == Readiness::ready) break;
+  }
+  return best.value_or(Readiness::failed);
 }
 
 std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
@@ -71,36 +101,51 @@ Readiness ReadyNodes::best(const VmState& vm) const {
         restricted || checked.has_limited_storage() ||
         !unfit_nodes(checked, accepting_, possible_, NodePurpose::standby, Fit::fit).empty();
   }
-  return restricted ? best_of(state_, vm, candidates(vm)) : Readiness::ready;
+  return restricted ? best_of(vm, candidates(vm)) : Readiness::ready;
 }
 
 std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm) const {
+  return report(vm, false);
+}
+
+std::optional<ReadinessReport> ReadyNodes::summary(const VmState& vm) const {
+  return report(vm, state_.nodes.size() > kMaxListedNodes);
+}
+
+std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_summary) const {
   if (vm.readiness.needs == Digest{}) return std::nullopt;
   const std::vector<NodeId> nodes = candidates(vm);
   const Needs needs = vm.readiness.unready.empty() ? Needs{} : needs_of(state_, vm);
-  ReadinessReport report{best_of(state_, vm, nodes)};
+  ReadinessReport report{best_of(vm, nodes)};
+  // The indexes of the entries for each conclusion and network. Pending checks have neither.
+  using Finding = std::pair<const NeedProblems*, std::string_view>;
+  std::map<Finding, std::pair<std::size_t, std::size_t>> listed;
   for (const NodeId id : nodes) {
-    const std::string& name = state_.nodes.at(id).name;
-    const auto problems = vm.readiness.unready.find(id);
-    if (problems != vm.readiness.unready.end()) {
-      for (const NeedProblem& problem : problems->second) {
-        auto& added = report.problems.emplace_back(
-            ReadinessReport::Problem{name, problem.cause, {}, {}, describe(problem, needs, vm)});
-        const auto need = needs.find(problem.need);
-        if (need == needs.end()) continue;
-        added.kind = yaml_value(need->second.kind);
-        added.resource = need->second.name;
-      }
-    } else if (const auto* fault = network_fault(state_, vm, id)) {
-      const auto& [key, condition] = *fault;
-      report.problems.push_back({name, CheckCause::no_uplink, std::string(yaml_value(key.kind)),
-                                 key.subject, describe(key, condition)});
-    } else if (is_check_pending(vm, id)) {
-      report.problems.push_back(
-          {name, CheckCause::undetermined, {}, {}, notice::need_not_checked()});
-    } else {
-      report.ready.push_back(name);
+    const NeedProblems& problems = vm.readiness.unready.get(id);
+    const auto* fault = problems.empty() ? network_fault(vm, id) : nullptr;
+    if (fault == nullptr && readiness_on(vm, id) == Readiness::ready) {
+      const bool is_listed = ++report.ready_count <= kMaxListedNodes || !is_summary;
+      if (is_listed) report.ready.push_back(node_name(state_, id));
+      continue;
     }
+    const bool may_share = is_summary && !has_holder(vm, id);
+    const Finding finding(&problems, fault ? std::string_view(fault->first.subject) : "");
+    if (const auto known = listed.find(finding); may_share && known != listed.end()) {
+      for (std::size_t i = known->second.first; i < known->second.second; ++i) {
+        append(report.problems[i].other_nodes, id);
+      }
+      continue;
+    }
+    const std::size_t first = report.problems.size();
+    if (fault != nullptr) {
+      const auto& [key, condition] = *fault;
+      report.problems.push_back({node_name(state_, id), CheckCause::no_uplink,
+                                 std::string(yaml_value(key.kind)), key.subject,
+                                 describe(key, condition)});
+    } else {
+      add_problems(report, node_name(state_, id), problems, needs, vm);
+    }
+    if (may_share) listed[finding] = {first, report.problems.size()};
   }
   return report;
 }
@@ -109,17 +154,19 @@ std::vector<Notice> ReadyNodes::uplink_alarms() const {
   std::map<std::pair<NodeId, Digest>, Notice> found;
   for (const auto& [id, vm] : state_.vms) {
     const auto host = active_on(vm);
-    for (const auto& [node, problems] : vm.readiness.unready) {
-      if (member_of(state_, node) == nullptr) continue;
+    for (const auto& [nodes, problems] : vm.readiness.unready.groups()) {
       for (const NeedProblem& problem : problems) {
-        const std::pair key(node, problem.need);
-        if (problem.cause != CheckCause::no_uplink || found.contains(key)) continue;
-        const bool runs_here = host && host->node == node;
-        if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) {
-          continue;
+        if (problem.cause != CheckCause::no_uplink) continue;
+        for (const NodeId node : nodes) {
+          const std::pair key(node, problem.need);
+          if (member_of(state_, node) == nullptr || found.contains(key)) continue;
+          const bool runs_here = host && host->node == node;
+          if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) {
+            continue;
+          }
+          const Notice reason = describe(problem, needs_of(state_, vm), vm);
+          found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
         }
-        const Notice reason = describe(problem, needs_of(state_, vm), vm);
-        found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
       }
     }
   }

@@ -11,9 +11,7 @@ namespace clusterd {
 namespace {
 
 bool is_disk_check_stuck(const ClusterState& state, const VmState& vm, NodeId node) {
-  const auto problems = vm.readiness.unready.find(node);
-  if (problems == vm.readiness.unready.end()) return false;
-  return std::ranges::any_of(problems->second, [&](const NeedProblem& problem) {
+  return std::ranges::any_of(vm.readiness.unready.get(node), [&](const NeedProblem& problem) {
     if (problem.cause != CheckCause::timeout && problem.cause != CheckCause::unreachable) {
       return false;
     }

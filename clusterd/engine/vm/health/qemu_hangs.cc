@@ -15,11 +15,9 @@ namespace clusterd {
 namespace {
 
 bool has_unresponsive_need(const VmState& vm, NodeId node) {
-  const auto problems = vm.readiness.unready.find(node);
-  return problems != vm.readiness.unready.end() &&
-         std::ranges::any_of(problems->second, [](const NeedProblem& problem) {
-           return problem.cause == CheckCause::timeout || problem.cause == CheckCause::unreachable;
-         });
+  return std::ranges::any_of(vm.readiness.unready.get(node), [](const NeedProblem& problem) {
+    return problem.cause == CheckCause::timeout || problem.cause == CheckCause::unreachable;
+  });
 }
 
 // A hung QEMU cannot report its own I/O any more, so that of the other guests counts too.

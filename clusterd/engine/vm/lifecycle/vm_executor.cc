@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/vm.h"
 
@@ -269,6 +270,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
                                        [&](const auto& holder) { return holder.first == self; });
   std::optional<Notice> unsafe = plan_blocker(state, id);
   if (!unsafe) unsafe = disk_blocker(state, id, vm);
+  if (!unsafe) unsafe = different_storage_on(state, vm, self.node);
   if (!first || !this_daemon || !sole_holder || vm.hold || unsafe || declaration == nullptr) {
     // The operation may have begun earlier, or the start is no longer safe (R4, R5, R23).
     if (unsafe) local.result.reason = unsafe;

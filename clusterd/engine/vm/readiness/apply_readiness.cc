@@ -23,13 +23,16 @@ void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep kee
     known.ready.clear();
     known.aliases.clear();
   }
-  for (auto& [node, problems] : known.unready) {
-    if (only && node != *only) continue;
+  const auto filter = [&](NodeId, NeedProblems& problems) {
     std::erase_if(problems, [&](const NeedProblem& problem) {
       return problem.cause != CheckCause::different_storage || !keep(problem.need);
     });
-  }
-  erase_if(known.unready, [](const auto& entry) { return entry.second.empty(); });
+  };
+  if (!only) return known.unready.edit_each(filter);
+  NeedProblems kept = known.unready.get(*only);
+  filter(*only, kept);
+  known.unready.erase(*only);
+  if (!kept.empty()) known.unready.insert_or_assign(*only, std::move(kept));
 }
 
 void follow_needs(ClusterState& state, VmState& vm) {
@@ -50,10 +53,10 @@ void follow_needs(ClusterState& state, VmState& vm) {
   auto aliases = known.aliases;
   forget_conclusions(known, std::nullopt, [&](Digest need) { return needs.contains(need); });
   // The VM could otherwise start on the disk of another one before the nodes have reported again.
-  for (auto& [node, found] : aliases) {
+  aliases.edit_each([&](NodeId, DiskAliases& found) {
     std::erase_if(found, [&](const DiskAlias& alias) { return !needs.contains(alias.need); });
-    if (!found.empty()) known.aliases[node] = std::move(found);
-  }
+  });
+  known.aliases = std::move(aliases);
   inherit_former_storage(state, vm, needs);
 }
 
@@ -134,9 +137,7 @@ bool has_usable_node(const ClusterState& state, const VmState& vm) {
   return std::ranges::any_of(state.view.members(), [&](const auto& member) {
     if (member.second.phase != MemberPhase::synced || is_check_pending(vm, member.first))
       return false;
-    const auto found = vm.readiness.unready.find(member.first);
-    return found == vm.readiness.unready.end() ||
-           std::ranges::none_of(found->second, prevents_start);
+    return std::ranges::none_of(vm.readiness.unready.get(member.first), prevents_start);
   });
 }
 
@@ -155,14 +156,12 @@ void end_start_backoff(VmState& vm, NodeId node) {
 
 // Reacts if `next`, which is about to replace the node's conclusion, lacks one of its problems.
 void follow_repair(const ClusterState& state, VmState& vm, NodeId node, const NeedProblems& next) {
-  const auto before = vm.readiness.unready.find(node);
-  if (before == vm.readiness.unready.end()) return;
   const auto has_ended = [&](const NeedProblem& old) {
     return prevents_start(old) && std::ranges::none_of(next, [&](const NeedProblem& problem) {
              return problem.need == old.need && prevents_start(problem);
            });
   };
-  if (std::ranges::none_of(before->second, has_ended)) return;
+  if (std::ranges::none_of(vm.readiness.unready.get(node), has_ended)) return;
   end_start_backoff(vm, node);
   // No node could start the VM until now, so the waits for `start_after` and for its previous node
   // begin only now.
@@ -187,9 +186,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     }
     follow_repair(state, vm->second, entry.sender, report.problems);
     VmReadiness& known = vm->second.readiness;
-    if (const auto before = known.unready.find(entry.sender); before != known.unready.end() &&
-                                                              has_timeout(before->second) &&
-                                                              !has_timeout(report.problems)) {
+    if (has_timeout(known.unready.get(entry.sender)) && !has_timeout(report.problems)) {
       state.nodes.at(entry.sender).storage_recovered_at = state.time;
     }
     // After a power loss of all hosts, a check that hangs could not repeat this finding.
@@ -201,10 +198,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
       known.ready.insert(entry.sender);
     } else {
       known.ready.erase(entry.sender);
-      known.unready[entry.sender] = report.problems;
+      known.unready.insert_or_assign(entry.sender, report.problems);
     }
     known.aliases.erase(entry.sender);
-    if (!report.aliases.empty()) known.aliases[entry.sender] = report.aliases;
+    if (!report.aliases.empty()) known.aliases.insert_or_assign(entry.sender, report.aliases);
     add_shared_file_systems(state, vm->second, entry.sender);
   }
   return std::nullopt;
@@ -223,7 +220,7 @@ void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
   known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {},
            {},          known.aliases};
   for (const auto& [other, unused] : state.nodes) {
-    if (other != node && known.accepted) known.unready[other] = barred;
+    if (other != node && known.accepted) known.unready.insert_or_assign(other, barred);
   }
   prune_shared_file_systems(state);
 }

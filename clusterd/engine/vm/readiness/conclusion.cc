@@ -137,20 +137,17 @@ DiskFiles changed_files(const ClusterState& state, const VmState& vm, NodeId sel
 }
 
 bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
-  const auto logged = vm.readiness.aliases.find(self);
-  return logged == vm.readiness.aliases.end() ? conclusion.aliases.empty()
-                                              : logged->second == conclusion.aliases;
+  return vm.readiness.aliases.get(self) == conclusion.aliases;
 }
 
 bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
   if (!conclusion.files.empty()) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.problems.empty()) return readiness_on(vm, self) == Readiness::ready;
-  const auto logged = vm.readiness.unready.find(self);
-  return logged != vm.readiness.unready.end() &&
-         std::ranges::equal(conclusion.problems, logged->second, [](const auto& a, const auto& b) {
-           return a.need == b.need && a.cause == b.cause;
-         });
+  const NeedProblems& logged = vm.readiness.unready.get(self);
+  return std::ranges::equal(conclusion.problems, logged, [](const auto& a, const auto& b) {
+    return a.need == b.need && a.cause == b.cause;
+  });
 }
 
 }  // namespace clusterd

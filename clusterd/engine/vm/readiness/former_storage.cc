@@ -78,7 +78,7 @@ void take_identity(ClusterState& state, const VmId& id, Digest key, NodeId recor
   ++known.version;
   for (const auto& [node, unused] : state.nodes) {
     if (!replaces || node == recorder) continue;
-    known.unready[node] = {{key, CheckCause::different_storage}};
+    known.unready.insert_or_assign(node, {{key, CheckCause::different_storage}});
   }
 }
 
@@ -119,8 +119,9 @@ void inherit_former_storage(ClusterState& state, VmState& vm, const Needs& needs
     // A start waits only briefly for the checks, so these nodes must be barred from the beginning.
     for (const NodeId node : kept.barred) {
       if (!state.nodes.contains(node) || has_different_storage(vm, node, key)) continue;
-      NeedProblems& found = known.unready[node];
+      NeedProblems found = known.unready.get(node);
       if (found.size() < kMaxNeedProblems) found.push_back({key, CheckCause::different_storage});
+      known.unready.insert_or_assign(node, std::move(found));
     }
   }
 }

@@ -69,9 +69,8 @@ Needs needs_of(const ClusterState& state, const VmState& vm) {
 Readiness readiness_on(const VmState& vm, NodeId node) {
   const VmReadiness& known = vm.readiness;
   if (known.needs == Digest{} || known.ready.contains(node)) return Readiness::ready;
-  const auto problems = known.unready.find(node);
-  if (problems == known.unready.end() || problems->second.empty()) return Readiness::unknown;
-  return readiness_of(problems->second.front().cause);
+  const NeedProblems& problems = known.unready.get(node);
+  return problems.empty() ? Readiness::unknown : readiness_of(problems.front().cause);
 }
 
 Readiness disk_readiness(const ClusterState& state, const VmState& vm, NodeId node) {
@@ -79,13 +78,13 @@ Readiness disk_readiness(const ClusterState& state, const VmState& vm, NodeId no
   Needs disks = needs_of(state, vm);
   std::erase_if(disks, [](const auto& need) { return !needs_same_storage(need.second); });
   if (disks.empty()) return Readiness::ready;
-  const auto problems = vm.readiness.unready.find(node);
-  if (problems == vm.readiness.unready.end()) return Readiness::unknown;
-  for (const NeedProblem& problem : problems->second) {
+  const NeedProblems& problems = vm.readiness.unready.get(node);
+  if (problems.empty()) return Readiness::unknown;
+  for (const NeedProblem& problem : problems) {
     if (disks.contains(problem.need)) return readiness_of(problem.cause);
   }
   // A full list may omit a problem of a disk.
-  return problems->second.size() < kMaxNeedProblems ? Readiness::ready : Readiness::unknown;
+  return problems.size() < kMaxNeedProblems ? Readiness::ready : Readiness::unknown;
 }
 
 bool is_check_pending(const VmState& vm, NodeId node) {
@@ -100,11 +99,15 @@ std::optional<NodeId> reference_node(const VmState& vm) {
 }
 
 bool has_different_storage(const VmState& vm, NodeId node, Digest need) {
-  const auto problems = vm.readiness.unready.find(node);
-  return problems != vm.readiness.unready.end() &&
-         std::ranges::any_of(problems->second, [&](const NeedProblem& problem) {
-           return problem.need == need && problem.cause == CheckCause::different_storage;
-         });
+  return std::ranges::any_of(vm.readiness.unready.get(node), [&](const NeedProblem& problem) {
+    return problem.need == need && problem.cause == CheckCause::different_storage;
+  });
+}
+
+std::optional<Notice> different_storage_on(const ClusterState& state, const VmState& vm,
+                                           NodeId node) {
+  if (readiness_on(vm, node) != Readiness::different_storage) return std::nullopt;
+  return notice::node_not_ready(node_name(state, node), describe_problems(state, vm, node).front());
 }
 
 Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm) {
@@ -150,10 +153,10 @@ Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& v
 std::vector<Notice> describe_problems(const ClusterState& state, const VmState& vm, NodeId node) {
   if (is_check_pending(vm, node)) return {notice::need_not_checked()};
   std::vector<Notice> notices;
-  const auto problems = vm.readiness.unready.find(node);
-  if (problems == vm.readiness.unready.end()) return notices;
+  const NeedProblems& problems = vm.readiness.unready.get(node);
+  if (problems.empty()) return notices;
   const Needs needs = needs_of(state, vm);
-  for (const NeedProblem& problem : problems->second) {
+  for (const NeedProblem& problem : problems) {
     notices.push_back(describe(problem, needs, vm));
   }
   return notices;

@@ -34,6 +34,9 @@ using Needs = std::map<Digest, Need>;  // by key_of()
 [[nodiscard]] std::optional<NodeId> reference_node(const VmState& vm);
 // Returns whether the node is known to have different storage for the need with this key.
 [[nodiscard]] bool has_different_storage(const VmState& vm, NodeId node, Digest need);
+// Returns the reason if the node is known to have different storage for any disk of the VM.
+[[nodiscard]] std::optional<Notice> different_storage_on(const ClusterState& state,
+                                                         const VmState& vm, NodeId node);
 
 [[nodiscard]] Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm);
 // Returns why the node is not ready. The list is empty if it is ready.

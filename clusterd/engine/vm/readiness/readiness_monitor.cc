@@ -29,6 +29,13 @@ bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, N
          readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
 }
 
+bool finds_different_storage(const VmState& vm, const Need& need, const ResourceResult& result) {
+  const auto& disks = vm.readiness.storage.disks;
+  const auto expected = disks.find(digest_of(need.name));
+  return expected != disks.end() && result.identity &&
+         compare_storage(*result.identity, expected->second) == CheckCause::different_storage;
+}
+
 // Precondition: the VM is declared.
 DomainDefinition definition_of(const ClusterState& state, const VmState& vm) {
   const DomainFacts& domain = vm_declaration(state, vm)->domain;
@@ -117,6 +124,38 @@ bool ReadinessMonitor::reconcile(StepContext& context) {
   has_first_results_ = (is_idle() && unreported_.empty()) || context.now() >= *first_results_due_;
   if (!has_first_results_) context.wake_at(*first_results_due_);
   return has_first_results_;
+}
+
+// The periodic check of one disk among thousands may be an hour old. follow_vm() repeats it when
+// this node becomes a holder.
+bool ReadinessMonitor::delays(StepContext& context, const VmId& id) const {
+  const VmState& vm = context.state().vms.at(id);
+  const NodeBoot self = context.self_boot();
+  const VmOperation& operation = *vm.operation;
+  const bool starts_here = operation.kind == VmOpKind::start && operation.executor == self;
+  if (!starts_here && !migrates_to(operation, self)) return false;
+  const auto watched = vms_.find(id);
+  const bool is_followed = watched != vms_.end() && !queued_.contains(id);
+  bool is_checking = false;
+  for (const auto& [key, need] : needs_of(context.state(), vm)) {
+    if (!needs_same_storage(need) || is_mirror_need(need)) continue;
+    if (!is_followed || awaited_.contains(key) || !results_.contains(key)) {
+      is_checking = true;
+      continue;
+    }
+    if (finds_different_storage(vm, need, results_.at(key)) &&
+        readiness_on(vm, self.node) != Readiness::different_storage) {
+      return true;
+    }
+    if (conflicting_vms(key).empty()) continue;
+    const auto aliases = find_aliases(id);
+    const auto* found = std::get_if<DiskAliases>(&aliases);
+    is_checking = is_checking || found == nullptr || *found != vm.readiness.aliases.get(self.node);
+  }
+  const ClusterTime limit = operation.since + kResourceCheckTimeout;
+  if (!is_checking || context.cluster_now() >= limit) return false;
+  context.wake_at(limit);
+  return true;
 }
 
 std::optional<Need> ReadinessMonitor::need_of(const ClusterState& state, Digest key) const {

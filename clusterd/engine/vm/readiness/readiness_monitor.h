@@ -29,6 +29,10 @@ class ReadinessMonitor {
   // Returns whether this daemon's first conclusions are in the state, or are overdue. The node must
   // not accept VMs earlier, because it may have booted without its shared storage.
   [[nodiscard]] bool has_first_results() const { return has_first_results_; }
+  // Returns whether the open start of the VM on this node, or its migration to it, must wait: its
+  // disks are being checked again, for at most kResourceCheckTimeout, or that check has found
+  // different storage, which is not in the state yet. Precondition: the VM has an open operation.
+  [[nodiscard]] bool delays(StepContext& context, const VmId& id) const;
   // Returns whether the need with this key is being checked.
   [[nodiscard]] bool watches(Digest key) const { return users_.contains(key); }
   // Returns the need with this key, or nullopt if no VM has it.

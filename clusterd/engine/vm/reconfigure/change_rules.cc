@@ -159,11 +159,11 @@ class ChangeRules {
   // Only the node's check finds a disk that another VM has under another name.
   std::optional<Notice> need_blocker(const std::string& key) const {
     if (is_check_pending(vm_, host_.node)) return notice::need_not_checked();
-    const auto problems = vm_.readiness.unready.find(host_.node);
+    const NeedProblems& problems = vm_.readiness.unready.get(host_.node);
     const Devices& devices = effective_domain(state_, vm_)->devices;
-    if (problems == vm_.readiness.unready.end() || !devices.contains(key)) return std::nullopt;
+    if (problems.empty() || !devices.contains(key)) return std::nullopt;
     const Needs needs = needs_of(state_, vm_);
-    for (const NeedProblem& problem : problems->second) {
+    for (const NeedProblem& problem : problems) {
       if (problem.cause < CheckCause::timeout || !needs.contains(problem.need)) continue;
       if (std::ranges::count(devices.at(key).needs, needs.at(problem.need).name, &Need::name) !=
           0) {

@@ -143,10 +143,24 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its ru
         snapshot_budget(state(), state().config) - snapshot_budget(state(), without));
 }
 
-TEST_CASE("state size: 10,000 typical VMs on 32 nodes are within the limits") {
+TEST_CASE("state size: a member that an older daemon does not know is not counted") {
   Configuration config;
-  for (int i = 0; i < 32; ++i) config.nodes["node" + std::to_string(i)];
-  const std::size_t empty = snapshot_budget({}, config);
+  config.fence_devices["bmc"];
+  const auto size_at = [&](std::uint32_t level) {
+    ClusterState state;
+    state.feature_level = level;
+    return snapshot_budget(state, config) - snapshot_budget(state, {});
+  };
+  CHECK(size_at(2) + sizeof(FenceDevice::dedicated_port) == size_at(3));
+}
+
+TEST_CASE("state size: 10,000 typical VMs on the most nodes are within the limits") {
+  Configuration config;
+  ClusterState state;
+  state.feature_level = GENERATE(1U, kFeatureLevel);
+  const std::size_t nodes = state.feature_level == 1 ? 32 : limits::kNodes;
+  for (std::size_t i = 0; i < nodes; ++i) config.nodes["node" + std::to_string(i)];
+  const std::size_t empty = snapshot_budget(state, config);
   VmDeclaration vm;
   const std::string path = "/var/lib/libvirt/images/a-long-name-of-a-vm-disk";
   for (const std::string key :
@@ -156,7 +170,7 @@ TEST_CASE("state size: 10,000 typical VMs on 32 nodes are within the limits") {
   }
   config.vms["a-long-name-of-a-vm"] = vm;
   config.domain_xml[Digest{}] = uncompressed(3000);  // 6 KB compress to about half of this
-  CHECK(empty + 10'000 * (snapshot_budget({}, config) - empty) < limits::kSnapshot);
+  CHECK(empty + 10'000 * (snapshot_budget(state, config) - empty) < limits::kSnapshot);
   CHECK(10'000 * encoded_size(config.vms) + 10'000 * 3100 < limits::kDeclarations);
 }
 

@@ -82,8 +82,8 @@ TEST_CASE_METHOD(ConditionBench, "condition status: a fault with its own alarm g
   set("n1", kNetwork);
   set("n1", {ConditionKind::libvirt, "libvirt"});
   set("n1", {ConditionKind::storage, "san"});
-  cluster.vm_state("web").readiness.unready[cluster.node_id("n1")] = {
-      NeedProblem{key_of(kGuestBridge), CheckCause::no_uplink, ""}};
+  cluster.vm_state("web").readiness.unready.insert_or_assign(
+      cluster.node_id("n1"), {NeedProblem{key_of(kGuestBridge), CheckCause::no_uplink, ""}});
   CHECK(alarms(notice::alarm_uplink_down) == 1);
   CHECK(alarms(notice::alarm_node_condition) == 0);
   CHECK(alarms(notice::alarm_vm_network_down) == 1);

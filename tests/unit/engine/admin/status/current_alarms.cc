@@ -2,6 +2,8 @@
 #include <algorithm>
 #include <memory>
 
+#include "clusterd/codec/json_report.h"
+#include "clusterd/codec/json_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/notices/readiness.h"
@@ -132,15 +134,49 @@ TEST_CASE_METHOD(AlarmBench, "alarms: a missed RTO is reported for a day") {
 TEST_CASE_METHOD(AlarmBench, "alarms: a check that has failed differs from one without a result") {
   auto& readiness = cluster.vm_state("web").readiness;
   readiness.needs = Digest(1);
-  NeedProblem& problem = readiness.unready[cluster.node_id("n2")].emplace_back();
-  problem.cause = CheckCause::missing;
+  readiness.unready.insert_or_assign(cluster.node_id("n2"), {{.cause = CheckCause::missing}});
   CHECK(raises(notice::alarm_vm_node_not_ready));
   CHECK_FALSE(raises(notice::alarm_vm_readiness_unknown));
-  problem.cause = CheckCause::timeout;
+  readiness.unready.insert_or_assign(cluster.node_id("n2"), {{.cause = CheckCause::timeout}});
   CHECK_FALSE(raises(notice::alarm_vm_node_not_ready));
   CHECK(raises(notice::alarm_vm_readiness_unknown));
   readiness.unready.clear();
   CHECK_FALSE(raises(notice::alarm_vm_readiness_unknown));
+}
+
+TEST_CASE_METHOD(AlarmBench, "alarms: a large status has one entry for nodes with the same fault") {
+  constexpr std::uint32_t kNodes = 100;
+  for (std::uint32_t id = 4; id <= kNodes; ++id) cluster.node("n" + std::to_string(id));
+  auto& readiness = cluster.vm_state("web").readiness;
+  readiness.needs = Digest(1);
+  std::set<std::string> faulty;
+  for (const auto& [id, node] : state.nodes) {
+    if (id.value > 50 || id.value == 20) {
+      readiness.ready.insert(id);
+    } else {
+      readiness.unready.insert_or_assign(id, {{.cause = CheckCause::missing}});
+      faulty.insert(node.name);
+    }
+  }
+  const Reserve reserve = reserve_of(state, state.time);
+  const StatusReport status = report_current_status(state, local, state.time, &reserve);
+  const ReadinessReport& summary = status.vms.at(0).readiness.value();
+  CHECK(summary.ready.size() == kMaxListedNodes);
+  CHECK(summary.ready_count == kNodes - faulty.size());
+  REQUIRE(summary.problems.size() == 2);  // the VM's own node has its own entry
+  const auto saved = std::get<StatusReport>(read_status(to_json(status)));
+  for (const NodeReport& node : status.nodes) {
+    const auto concerns = [&](const auto& problem) { return problem.concerns(node); };
+    CHECK(std::ranges::any_of(summary.problems, concerns) == faulty.contains(node.name));
+    CHECK(std::ranges::any_of(saved.vms.at(0).readiness->problems, concerns) ==
+          faulty.contains(node.name));
+  }
+  const auto alarm = std::ranges::find_if(
+      status.alarms, [](const Notice& one) { return one == notice::alarm_vm_node_not_ready; });
+  REQUIRE(alarm != status.alarms.end());
+  CHECK(std::ranges::count_if(alarm->parts, [&](const NoticePart& part) {
+          return faulty.contains(part.text);
+        }) >= std::ssize(faulty));
 }
 
 TEST_CASE_METHOD(AlarmBench, "alarms: a fault that several VMs and nodes have is one alarm") {
@@ -149,7 +185,7 @@ TEST_CASE_METHOD(AlarmBench, "alarms: a fault that several VMs and nodes have is
     auto& readiness = cluster.vm_state("vm" + std::to_string(i)).readiness;
     readiness.needs = Digest(1);
     for (const char* node : {"n2", "n3"}) {
-      readiness.unready[cluster.node_id(node)] = {{.cause = CheckCause::timeout}};
+      readiness.unready.insert_or_assign(cluster.node_id(node), {{.cause = CheckCause::timeout}});
     }
   }
   CHECK(count(notice::alarm_vm_readiness_unknown) == 1);

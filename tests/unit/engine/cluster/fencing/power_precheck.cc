@@ -39,6 +39,21 @@ TEST_CASE_METHOD(PrecheckBench,
   CHECK(only<FoundOff>().target == cluster.host("n3"));
 }
 
+TEST_CASE_METHOD(PrecheckBench, "power pre-check: a dedicated port halves the interval (R18)") {
+  const bool is_dedicated = GENERATE(false, true);
+  const Duration interval = GENERATE(499ms, 500ms);
+  cluster.state().config.fence_devices.at("bmc-n3").dedicated_port = is_dedicated;
+  device_reports(Power::off, 1s);
+  precheck.reconcile(*this);
+  const OpId op = only<DispatchPower>().op;
+  next_step(interval);
+  CHECK(precheck.on(
+      *this, PowerOperationEnded{op, n3, Outcome::done, {{"bmc-n3", Power::off}}, {"bmc-n3"}}));
+  cluster.lose("n3");
+  precheck.reconcile(*this);
+  CHECK(effects().empty() != (is_dedicated && interval == 500ms));
+}
+
 TEST_CASE_METHOD(PrecheckBench, "power pre-check: anything less does not replace fencing (R18)") {
   device_reports(Power::off, 1s);
   SECTION("there is only one result") {}

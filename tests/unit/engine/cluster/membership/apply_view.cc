@@ -39,7 +39,7 @@ TEST_CASE("view: a VM that has never run awaits the report of a member outside t
   LoggedCluster lab;
   lab.vm("db");
   lab.another_machine_joins(n4);
-  CHECK(lab.vm_state("db").awaiting == FlatSet<NodeId>{n4});
+  CHECK(lab.vm_state("db").awaiting == IdSet<NodeId>{n4});
 }
 
 TEST_CASE("view: a drain until the next boot survives other views and a repeated command") {

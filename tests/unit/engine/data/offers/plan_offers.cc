@@ -375,12 +375,13 @@ TEST_CASE_METHOD(TwoSites, "plan check: a new replica does not wait for the peri
   VmReadiness& readiness = cluster.vm_state("db").readiness;
   readiness.needs = Digest(1);
   for (const NodeId node : {n1, n2, n3}) {
-    readiness.unready[node] = {{key_of(disk), CheckCause::missing}};
+    readiness.unready.insert_or_assign(node, {{key_of(disk), CheckCause::missing}});
   }
   CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
   observed.at(kDb).sources = {disk.name};
   CHECK(check_plan(state(), "shop", observed, cluster_now()).passed);
-  cluster.vm_state("db").readiness.unready[n1] = {{key_of(disk), CheckCause::read_only}};
+  cluster.vm_state("db").readiness.unready.insert_or_assign(
+      n1, {{key_of(disk), CheckCause::read_only}});
   CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
 }
 

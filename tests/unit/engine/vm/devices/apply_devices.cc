@@ -421,17 +421,17 @@ TEST_CASE_METHOD(LiveBench, "live changes: a disk is attached only if the node m
   change.upsert.vms["web"].domain.devices["disk/vda"].needs = {{file.kind, "/san/base"}};
   cluster.must(change);
   CHECK(waits_for(notice::need_not_checked));
-  web_state().readiness.unready[n1] = {{key_of(file), CheckCause::missing}};
+  web_state().readiness.unready.insert_or_assign(n1, {{key_of(file), CheckCause::missing}});
   CHECK(waits_for(notice::need_missing));
-  web_state().readiness.unready[n1] = {
-      {key_of({file.kind, "/san/base"}), CheckCause::different_storage}};
+  web_state().readiness.unready.insert_or_assign(
+      n1, {{key_of({file.kind, "/san/base"}), CheckCause::different_storage}});
   CHECK(waits_for(notice::change_is_delayed));
   web_state().readiness.unready.clear();
   web_state().readiness.ready.insert(n1);
   CHECK(plan_reconfigurations(state()).size() == 1);
   cluster.must(declaring({{"disk/vda", "/san/link"}}, "other"));
-  web_state().readiness.aliases[n1] = {
-      {.need = key_of(file), .other = cluster.vm_id("other"), .written = true}};
+  web_state().readiness.aliases.insert_or_assign(
+      n1, {{.need = key_of(file), .other = cluster.vm_id("other"), .written = true}});
   CHECK(waits_for(notice::disk_has_alias));
 }
 

@@ -70,7 +70,7 @@ TEST_CASE_METHOD(ReporterBench, "VM reporter: one entry reports the absence of a
   CHECK(only<ReportAbsent>().vms == std::set{a, b});
 
   cluster.must(only<ReportAbsent>(), n1);
-  CHECK(state().vms.at(a).awaiting == FlatSet<NodeId>{n2});
+  CHECK(state().vms.at(a).awaiting == IdSet<NodeId>{n2});
   CHECK(state().vms.at(c).awaiting.contains(n1));
   cluster.must(ReportAbsent{{web}}, n1);
   CHECK(web_state().holders.contains(self_boot()));

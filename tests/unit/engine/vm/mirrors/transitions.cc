@@ -487,7 +487,7 @@ TEST_CASE("The mirror of a stopped VM is primary on the node that has its other 
   bench.vm_state("web").holders.clear();
   bench.must(Tick{});
   REQUIRE(bench.mirror().primary == n1);
-  bench.vm_state("web").readiness.unready[n1] = {NeedProblem{}};
+  bench.vm_state("web").readiness.unready.insert_or_assign(n1, {NeedProblem{}});
   bench.must(Tick{});
   CHECK(bench.mirror().primary == n2);
 }
