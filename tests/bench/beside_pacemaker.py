@@ -57,7 +57,9 @@ HOME = "n1"
 NODES = 3
 SATELLITES = 2  # in addition to NODES, in the lab that loses a satellite
 SATELLITE_HOME = f"n{NODES + 1}"
-SATELLITE_TARGET = 0.35  # of Pacemaker's time from the power cut to the last VM
+# Shares of Pacemaker's time from the power cut to the last VM. "dedicated" is a satellite whose BMC
+# has `dedicated_port`.
+SATELLITE_TARGETS = {"satellite": 0.35, "dedicated": 0.25}
 MOVING = 3
 WINDOW = 90.0  # seconds: nine monitors of each guest
 TIMEOUT = 600.0
@@ -173,13 +175,14 @@ class Failover:
 
 def failovers(options):
     """Returns {label: [the Failover of each run]}."""
-    rows = {"clusterd": [], "satellite": [], "Pacemaker": []}
+    rows = {"clusterd": [], "satellite": [], "dedicated": [], "Pacemaker": []}
 
     def record(label, run):
         rows[label].append(run)
         print(f"  {label}: {run.first:.2f} s, {run.last:.2f} s from the power cut", file=sys.stderr)
     for _ in range(options.runs):
         record("satellite", clusterd_failover(options, SATELLITE_HOME, SATELLITES))
+        record("dedicated", clusterd_failover(options, SATELLITE_HOME, SATELLITES, True))
         record("clusterd", clusterd_failover(options, HOME, satellites=0))
         with pacemaker_lab_with(MOVING, FAILOVER_TOKEN_MS) as (cluster, _):
             pacemaker_lab.fence(cluster)
@@ -187,8 +190,9 @@ def failovers(options):
     return rows
 
 
-def clusterd_failover(options, lost, satellites):
+def clusterd_failover(options, lost, satellites, dedicated_ports=False):
     with clusterd_lab(options, MOVING, FAILOVER_TOKEN_MS, home=lost, satellites=satellites,
+                      dedicated_ports=dedicated_ports,
                       timers="{ fence_monitor_interval: 10s }") as cluster:
         wait_agents(cluster, {guest.name: lost for guest in guests(MOVING)}, TIMEOUT)
         wait_fenceable(cluster, "n3")
@@ -221,11 +225,12 @@ def print_failovers(rows):
         for label, runs in rows.items() if runs[0].ring is not None})
     print_medians("the power cut", "Pacemaker", {
         label: [(run.first, run.last) for run in runs] for label, runs in rows.items()})
-    ours, theirs = (statistics.median(run.last for run in rows[label])
-                    for label in ("satellite", "Pacemaker"))
-    ratio = ours / theirs
-    print(f"Power cut to last VM, satellite to Pacemaker: ratio {ratio:.3f}, target at most"
-          f" {SATELLITE_TARGET} ({'met' if ratio <= SATELLITE_TARGET else 'missed'})")
+    for label, target in SATELLITE_TARGETS.items():
+        ours, theirs = (statistics.median(run.last for run in rows[one])
+                        for one in (label, "Pacemaker"))
+        ratio = ours / theirs
+        print(f"Power cut to last VM, {label} to Pacemaker: ratio {ratio:.3f}, target at most"
+              f" {target} ({'met' if ratio <= target else 'missed'})")
     print(flush=True)
 
 

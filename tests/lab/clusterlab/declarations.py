@@ -29,7 +29,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
           pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None,
-          quorum_node=None, bmcs=False):
+          quorum_node=None, bmcs=False, dedicated_ports=False):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -43,6 +43,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     quorum_node    The node that has `role: quorum`, and nothing else.
     watchdog       The YAML of fencing.watchdog. Nodes then self-fence.
     bmcs           Whether the nodes have their fence devices in spite of a watchdog.
+    dedicated_ports Whether the fence devices have `dedicated_port`.
     vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
     preemptible    The names of VMs that may be stopped to make room.
     health         {VM: YAML of its health section}. Other VMs have only the default check.
@@ -69,13 +70,13 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
                      storage or {}, pdus, fence_options, min_healthy, migration_link,
-                     quorum_node, bmcs or not watchdog) + sections)
+                     quorum_node, bmcs or not watchdog, dedicated_ports) + sections)
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
           keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy,
-          migration_link, quorum_node, bmcs):
+          migration_link, quorum_node, bmcs, dedicated_ports):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -104,7 +105,7 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
                 f" power_wait: 0{fence_options} }}",
                 f"    secrets: {{ password: {SECRET_FILE} }}",
                 f"    timeout: {fence_timeout}",
-            ]
+            ] + ["    dedicated_port: true"] * dedicated_ports
     lines += ["", "nodes:"]
     for node in topology.nodes:
         levels = [f"[bmc-{node.name}]"] + [f"[pdu-{node.name}]"] * pdus if bmcs else []

@@ -15,7 +15,7 @@ import tempfile
 import time
 
 from .system import LabError, run
-from .topology import QNETD_ADDRESS, LINKS, RING_LINKS
+from .topology import LINKS, MAX_NODES_ON_LINK_C, MORE_BMCS, QNETD_ADDRESS, RING_LINKS
 from .wait import wait_until
 
 NAMESPACE_ROOT = "/run/netns"
@@ -69,6 +69,8 @@ def build(topology):
     batch(switch, itertools.chain.from_iterable(_cable_lines(topology, n) for n in topology.nodes))
     for node in topology.nodes:
         batch(topology.namespace(node.name), node_lines(node))
+    for node in topology.voters if topology.node_count > MAX_NODES_ON_LINK_C else ():
+        batch(topology.namespace(node.name), [f"route add {MORE_BMCS}.0/24 dev {GUEST_BRIDGE}"])
 
 
 def remove(prefix):

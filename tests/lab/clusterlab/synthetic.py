@@ -1,5 +1,6 @@
 """VMs without guests: domains of libvirt's test driver, of which a node can run thousands."""
 
+import datetime
 import os
 
 from . import configs, declarations
@@ -10,7 +11,7 @@ PREFIX = "synthetic"
 XML_BYTES = 6000
 # The test driver forgets its domains when its last connection closes, so this service holds one.
 CONNECTION = {"name": "connection",
-              "argv": ["virsh", "-c", URI, "event", "--event", "reboot", "--loop"],
+              "argv": ["virsh", "-c", URI, "event", "--event", "lifecycle", "--loop", "--timestamp"],
               "after": ["libvirtd"], "notifies": False, "log": "/var/log/connection.log"}
 
 
@@ -35,10 +36,12 @@ def initialize(cluster, deadline, node_settings="", **declaration):
     cluster.ctl("n1", "apply", "-f", path, timeout=deadline)
 
 
-def write_vms(topology, name, homes, keys=""):
+def write_vms(topology, name, homes, keys="", writable=False):
     """Writes NAME.yaml for {VM number: preferred node}, with their XML and empty disks.
 
-    `keys` is one more line of YAML for each VM. Returns the path of the file.
+    `keys` is one more line of YAML for each VM. With `writable`, the nodes compare the storage of
+    the disks, but never become ready: the test driver names no user for QEMU, without which a
+    regular file is not verified. Returns the path of the file.
     """
     folder = os.path.join(topology.directory, "declarations")
     os.makedirs(os.path.join(folder, "domains"), exist_ok=True)
@@ -46,11 +49,12 @@ def write_vms(topology, name, homes, keys=""):
     for number, home in homes.items():
         vm = f"{PREFIX}{number:05}"
         disk = os.path.join(topology.shared_directory, f"{vm}.raw")
-        # The test driver names no user for QEMU, without which a regular file is never verified.
-        if not os.path.islink(disk):
+        if writable:
+            open(disk, "ab").close()
+        elif not os.path.islink(disk):
             os.symlink("/dev/null", disk)
         with open(f"{folder}/domains/{vm}.xml", "w", encoding="ascii") as file:
-            file.write(_domain_xml(vm, number, disk))
+            file.write(_domain_xml(vm, number, disk, writable))
         lines += [f"  {vm}:", f"    domain: domains/{vm}.xml",
                   f"    placement: {{ prefer: [{home}] }}", f"    {keys}"]
     path = os.path.join(folder, f"{name}.yaml")
@@ -68,7 +72,14 @@ def count_running(node):
     return len(running(node))
 
 
-def _domain_xml(vm, number, disk):
+def last_start(node):
+    """Returns when the node's libvirt last started a domain, in seconds since 1970, or 0."""
+    with open(node.disk(CONNECTION["log"]), encoding="utf-8") as log:
+        starts = [line.partition(": event")[0] for line in log if ": Started" in line]
+    return datetime.datetime.fromisoformat(starts[-1]).timestamp() if starts else 0
+
+
+def _domain_xml(vm, number, disk, writable):
     """Most of the size consists of devices, as in a domain that virt-install has created."""
     ports = "".join(f"""    <controller type='pci' index='{port}' model='pcie-root-port'>
       <model name='pcie-root-port'/>
@@ -88,7 +99,7 @@ def _domain_xml(vm, number, disk):
       <driver name='qemu' type='raw' cache='none'/>
       <source file='{disk}'/>
       <target dev='vda' bus='virtio'/>
-      <readonly/>
+      {"" if writable else "<readonly/>"}
     </disk>
     <controller type='pci' index='0' model='pcie-root'/>
 {ports}    <interface type='bridge'>

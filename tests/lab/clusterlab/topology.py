@@ -15,8 +15,10 @@ DEFAULT_BASE = "/var/tmp/clusterd-lab"
 REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
 DEFAULT_BIN = os.path.join(REPOSITORY, "build/release/bin")
 MAX_VOTERS = 32
-MAX_NODES = 51
+MAX_NODES = 244  # the addresses of a link
 MAX_NODES_WITH_GUESTS = 40  # further nodes and BMCs take the addresses of PDUs and guests
+MAX_NODES_ON_LINK_C = 51  # further nodes cannot migrate VMs, and have their BMCs in MORE_BMCS
+MORE_BMCS = "10.99.3"
 
 # Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
 LINKS = ("a", "b", "c")
@@ -44,6 +46,8 @@ class NodePlan:
         return f"eth{LINKS.index(link)}"
 
     def address(self, link):
+        if link == "c" and self.index > MAX_NODES_ON_LINK_C:
+            return f"10.99.4.{self.index}"
         return f"10.99.{LINKS.index(link)}.{10 + self.index}"
 
     def mac(self, link):
@@ -51,6 +55,8 @@ class NodePlan:
 
     @property
     def bmc_address(self):
+        if self.index > MAX_NODES_ON_LINK_C:
+            return f"{MORE_BMCS}.{self.index}"
         return f"10.99.2.{100 + self.index}"
 
     @property

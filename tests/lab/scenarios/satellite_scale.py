@@ -64,7 +64,7 @@ def start_at_homes(cluster, homes):
                     timeout=DEADLINE)
 
     def all_ready():
-        return all(set(cluster.nodes) == set((vm["readiness"] or {}).get("ready", ()))
+        return all(len(cluster.nodes) == (vm["readiness"] or {}).get("ready_count")
                    for vm in vms(cluster, "n1").values())
     apply("state: stopped")
     wait_until(all_ready, DEADLINE, "every node is ready for every VM", 1.0)
