@@ -126,13 +126,15 @@ bool Driver::is_turn_over() const {
 // Group inputs take priority over posted events, so that no operation is dispatched in a view that
 // is already known to have ended.
 void Driver::drain() {
-  for (std::size_t n = 0; n < kInputsPerRound && !is_turn_over(); ++n) {
+  for (std::size_t n = 0; n < kInputsPerRound && !exited_ && !next_turn_; ++n) {
     if (!group_inputs_.empty()) {
       GroupInput input = group_inputs_.pop();
+      const auto* frame = std::get_if<FrameReceived>(&input);
+      if (frame != nullptr) turn_bytes_ += frame->bytes.size();
       if (const auto* packet = std::get_if<Packet>(&input)) turn_bytes_ += packet->bytes.size();
-      if (const auto* frame = std::get_if<FrameReceived>(&input))
-        turn_bytes_ += frame->bytes.size();
       std::visit([this](auto& what) { handle(what); }, input);
+      // A poll yields only a few packets, so the posted events still get their turn after those.
+      if (frame != nullptr && is_turn_over()) return;
       continue;
     }
     if (!any_posted_) return;

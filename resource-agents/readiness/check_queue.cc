@@ -12,10 +12,13 @@ void CheckQueue::request(const CheckResources& request) {
     entry.reported.reset();
     entry.outdated = running_.contains(key);
     // A start may be waiting for this result, so it goes before the repetitions.
+    const bool was_queued = entry.queued;
     enqueue(key, entry);
-    auto& waiting = lanes_[entry.route.lane].waiting[entry.route.place];
-    if (!waiting.empty() && waiting.back() == key) waiting.pop_back();
+    Lane& lane = lanes_[entry.route.lane];
+    std::deque<Digest>& waiting = lane.waiting[entry.route.place];
+    was_queued ? static_cast<void>(std::erase(waiting, key)) : waiting.pop_back();
     waiting.push_front(key);
+    lane.requested.insert(entry.route.place);
   }
 }
 
@@ -85,15 +88,17 @@ void CheckQueue::report(Digest key, const ResourceResult& result) {
 }
 
 void CheckQueue::start_checks(const std::string& name, Lane& lane, Instant now) {
-  auto place = lane.waiting.begin();
-  while (place != lane.waiting.end() && lane.running.size() < kChecksPerLane) {
-    if (lane.running.contains(place->first)) {
-      ++place;
-      continue;
-    }
+  const auto is_free = [&](const std::string& place) { return !lane.running.contains(place); };
+  while (lane.running.size() < kChecksPerLane) {
+    const auto requested = std::ranges::find_if(lane.requested, is_free);
+    const auto place = requested != lane.requested.end()
+                           ? lane.waiting.find(lane.requested.extract(requested).value())
+                           : std::ranges::find_if(
+                                 lane.waiting, [&](const auto& one) { return is_free(one.first); });
+    if (place == lane.waiting.end()) return;
     const Digest key = place->second.front();
     place->second.pop_front();
-    // A need that was requested again may be queued twice.
+    // A need that was forgotten and requested again may be in two queues.
     const auto entry = entries_.find(key);
     if (entry != entries_.end() && entry->second.queued &&
         running_.try_emplace(key, Route{name, place->first, entry->second.route.is_sampled})
@@ -102,7 +107,7 @@ void CheckQueue::start_checks(const std::string& name, Lane& lane, Instant now) 
       lane.running[place->first] = {key, now + kResourceCheckTimeout};
       hooks_.start(key, entry->second.need);
     }
-    if (place->second.empty()) place = lane.waiting.erase(place);
+    if (place->second.empty()) lane.waiting.erase(place);
   }
 }
 

@@ -71,6 +71,7 @@ class CheckQueue {
   struct Lane {
     std::map<std::string, Running> running;  // by place
     std::map<std::string, std::deque<Digest>> waiting;
+    std::set<std::string> requested;  // the places of `waiting` that go first
   };
 
   void enqueue(Digest key, Entry& entry);

@@ -127,15 +127,23 @@ TEST_CASE("driver: the controller does not plan until the sockets are drained") 
 TEST_CASE("driver: a backlog of large messages does not hold the main loop") {
   DriverBench bench;
   bench.initialize();
-  constexpr std::uint64_t kMessages = 100;
-  for (std::uint64_t i = 0; i < kMessages; ++i) {
-    bench.driver->on_message({NodeId(9), 3}, std::string(20 * 1024, 'x'));
+  const std::string report(20 * 1024, 'x');
+  SECTION("from a link") {
+    for (int i = 0; i < 100; ++i) bench.driver->on_frame(LinkId(1), NodeId(9), report);
+    bench.driver->run_pending(bench.now);
+    CHECK(bench.driver->next_deadline() <= bench.now);
   }
-  bench.driver->run_pending(bench.now);
-  CHECK(bench.driver->counters().rejected < kMessages / 4);
-  CHECK(bench.driver->next_deadline() <= bench.now);
-  bench.settle();
-  CHECK(bench.driver->counters().rejected == kMessages);
+  SECTION("from Corosync, which still leaves time for the posted events") {
+    constexpr std::uint64_t kPerPoll = 64;
+    bench.poll = [&] {
+      for (std::uint64_t i = 0; i < kPerPoll; ++i) bench.driver->on_message({NodeId(9), 3}, report);
+      return false;
+    };
+    bench.driver->post(ResourcesChecked{});
+    bench.driver->run_pending(bench.now);
+    CHECK(bench.driver->counters().rejected == kPerPoll);
+    CHECK(bench.driver->next_deadline() > bench.now);
+  }
 }
 
 TEST_CASE("driver: a slow ring change is not a suspension, and does not hide one (R10)") {

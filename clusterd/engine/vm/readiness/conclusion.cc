@@ -61,13 +61,21 @@ bool adopts_unidentified_devices(const VmState& vm, NodeId self, const Needs& ne
          });
 }
 
+// While the VM has an open operation, its recorder cannot follow a marker that was replaced.
+CheckCause compare_with(const StorageIdentity& found, const StorageIdentity& expected,
+                        bool is_recorder) {
+  const CheckCause comparison = compare_storage(found, expected);
+  const bool is_same_disk = is_recorder && found.place != Digest{} && found.place == expected.place;
+  return is_same_disk ? std::min(comparison, CheckCause::storage_unproven) : comparison;
+}
+
 CheckCause storage_cause(const VmState& vm, NodeId self, const StorageReference& reference,
                          const Need& need, const ResourceResult& result) {
   const auto expected = reference.disks.find(digest_of(need.name));
   const bool recorded = expected != reference.disks.end();
   if (recorded && result.identity) {
-    const CheckCause comparison = compare_storage(*result.identity, expected->second);
-    return std::max(comparison, result.cause);
+    const bool is_recorder = reference.recorder.node == self;
+    return std::max(compare_with(*result.identity, expected->second, is_recorder), result.cause);
   }
   // A check that hangs, or that cannot read the marker, does not disprove an earlier finding.
   const bool undecided =
@@ -112,6 +120,12 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
   }
   if (conclusion.problems.size() > kMaxNeedProblems) conclusion.problems.resize(kMaxNeedProblems);
   return conclusion;
+}
+
+bool finds_different_storage(const VmState& vm, NodeId self, const Need& need,
+                             const ResourceResult& result) {
+  return storage_cause(vm, self, vm.readiness.storage, need, result) ==
+         CheckCause::different_storage;
 }
 
 DiskFiles changed_files(const ClusterState& state, const VmState& vm, NodeId self,

@@ -15,6 +15,10 @@ namespace clusterd {
                                            const std::map<Digest, ResourceResult>& results,
                                            std::uint64_t huge_pages_ahead);
 
+// Returns whether this result of `self` for a writable disk contradicts the VM's reference.
+[[nodiscard]] bool finds_different_storage(const VmState& vm, NodeId self, const Need& need,
+                                           const ResourceResult& result);
+
 // Returns whether the state already has the aliases of this conclusion.
 [[nodiscard]] bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& vm,
                                         NodeId self);

@@ -29,13 +29,6 @@ bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, N
          readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
 }
 
-bool finds_different_storage(const VmState& vm, const Need& need, const ResourceResult& result) {
-  const auto& disks = vm.readiness.storage.disks;
-  const auto expected = disks.find(digest_of(need.name));
-  return expected != disks.end() && result.identity &&
-         compare_storage(*result.identity, expected->second) == CheckCause::different_storage;
-}
-
 // Precondition: the VM is declared.
 DomainDefinition definition_of(const ClusterState& state, const VmState& vm) {
   const DomainFacts& domain = vm_declaration(state, vm)->domain;
@@ -143,7 +136,7 @@ bool ReadinessMonitor::delays(StepContext& context, const VmId& id) const {
       is_checking = true;
       continue;
     }
-    if (finds_different_storage(vm, need, results_.at(key)) &&
+    if (finds_different_storage(vm, self.node, need, results_.at(key)) &&
         readiness_on(vm, self.node) != Readiness::different_storage) {
       return true;
     }
@@ -152,8 +145,12 @@ bool ReadinessMonitor::delays(StepContext& context, const VmId& id) const {
     const auto* found = std::get_if<DiskAliases>(&aliases);
     is_checking = is_checking || found == nullptr || *found != vm.readiness.aliases.get(self.node);
   }
-  const ClusterTime limit = operation.since + kResourceCheckTimeout;
-  if (!is_checking || context.cluster_now() >= limit) return false;
+  if (!is_checking) return false;
+  if (queued_.contains(id)) return true;  // reconcile() continues at once
+  if (watched == vms_.end()) return false;
+  // This node may have learned of the operation long after it was logged.
+  const Instant limit = watched->second.held_since + kResourceCheckTimeout;
+  if (context.now() >= limit) return false;
   context.wake_at(limit);
   return true;
 }
@@ -275,6 +272,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   now.recorder = vm.readiness.storage.recorder;
   now.failed_starts = vm.failures.starts.attempts;
   now.held = vm.holders.contains(self);
+  now.held_since = before.held ? before.held_since : context.now();
   now.active = active_on(vm) == self;
   now.waiting = should_run(vm) && vm.holders.empty();
   if (now.waiting) waiting_.insert(id);

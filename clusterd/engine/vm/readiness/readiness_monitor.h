@@ -58,9 +58,10 @@ class ReadinessMonitor {
     bool active = false;   // on this node
     bool waiting = false;  // for a node
     bool huge_pages = false;
+    Instant held_since;  // as far as this daemon knows
 
     CLUSTERD_FIELDS(s.needs, s.shareable, s.version, s.recorder, s.failed_starts, s.held, s.active,
-                    s.waiting, s.huge_pages);
+                    s.waiting, s.huge_pages, s.held_since);
   };
 
   void recheck_waiting_vms(StepContext& context);

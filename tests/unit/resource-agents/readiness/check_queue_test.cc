@@ -89,6 +89,21 @@ TEST_CASE_METHOD(Bench, "check queue: a request is not answered by a check that 
   CHECK(reported[key] == std::vector{CheckCause::none});
 }
 
+TEST_CASE_METHOD(Bench, "check queue: a request goes before the repetitions of all places") {
+  const auto finish_one = [&] {
+    queue.finish(started.front(), {});
+    started.erase(started.begin());
+    pass(Duration(0));
+  };
+  for (const char* name : {"aa", "ab", "ac", "ad", "ae", "af", "az1", "az2", "az3"}) request(name);
+  while (!started.empty()) finish_one();
+  queue.repeat([](const Need&) { return true; });
+  pass(Duration(0));
+  request("az2");
+  finish_one();
+  CHECK(started.back() == key_of(need("az2")));
+}
+
 TEST_CASE_METHOD(ManyDisks, "check queue: the rounds reach every disk, one sample at a time") {
   std::set<Digest> all;
   for (std::size_t i = 0; i < kDisks / kSample; ++i) {
