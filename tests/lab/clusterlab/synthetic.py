@@ -11,7 +11,8 @@ PREFIX = "synthetic"
 XML_BYTES = 6000
 # The test driver forgets its domains when its last connection closes, so this service holds one.
 CONNECTION = {"name": "connection",
-              "argv": ["virsh", "-c", URI, "event", "--event", "lifecycle", "--loop", "--timestamp"],
+              "argv": ["virsh", "-c", URI, "event", "--event", "lifecycle", "--loop",
+                       "--timestamp"],
               "after": ["libvirtd"], "notifies": False, "log": "/var/log/connection.log"}
 
 
