@@ -118,8 +118,8 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_sum
   const Needs needs = vm.readiness.unready.empty() ? Needs{} : needs_of(state_, vm);
   ReadinessReport report{best_of(vm, nodes)};
   // The indexes of the entries for each conclusion and network. Pending checks have neither.
-  using Finding = std::pair<const NeedProblems*, std::string_view>;
-  std::map<Finding, std::pair<std::size_t, std::size_t>> listed;
+  using Group = std::pair<const NeedProblems*, std::string_view>;
+  std::map<Group, std::pair<std::size_t, std::size_t>> listed;
   for (const NodeId id : nodes) {
     const NeedProblems& problems = vm.readiness.unready.get(id);
     const auto* fault = problems.empty() ? network_fault(vm, id) : nullptr;
@@ -129,8 +129,8 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_sum
       continue;
     }
     const bool may_share = is_summary && !has_holder(vm, id);
-    const Finding finding(&problems, fault ? std::string_view(fault->first.subject) : "");
-    if (const auto known = listed.find(finding); may_share && known != listed.end()) {
+    const Group group(&problems, fault ? std::string_view(fault->first.subject) : "");
+    if (const auto known = listed.find(group); may_share && known != listed.end()) {
       for (std::size_t i = known->second.first; i < known->second.second; ++i) {
         append(report.problems[i].other_nodes, id);
       }
@@ -145,7 +145,7 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_sum
     } else {
       add_problems(report, node_name(state_, id), problems, needs, vm);
     }
-    if (may_share) listed[finding] = {first, report.problems.size()};
+    if (may_share) listed[group] = {first, report.problems.size()};
   }
   return report;
 }
