@@ -52,6 +52,18 @@ FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const
   return levels;
 }
 
+// Returns why the node's open operation must not begin, although the coordinator has decided it.
+std::optional<Notice> late_blocker(const ClusterState& state, const NodeState& node) {
+  const PowerOpKind kind = node.power->kind;
+  const bool requested =
+      node.fence_requested || (node.loss && node.loss->manual == ManualFence::requested);
+  if (requested || kind == PowerOpKind::power_status) return std::nullopt;
+  if (!state.is_armed()) return disarm_notice(state);  // R28
+  // R41: satellites that fall silent together with a voter are reported only in the new view,
+  // at the same time as the coordinator decides to fence that voter.
+  return kind == PowerOpKind::fence ? satellite_loss_blocker(state) : std::nullopt;
+}
+
 }  // namespace
 
 void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
@@ -168,12 +180,9 @@ void FenceExecutor::begin(StepContext& context, NodeId target, const NodeState& 
                                         notice::power_operation_already_executed()};
     return;
   }
-  // Disarming cancels an operation that has not begun, unless an operator requested it (R28).
-  const bool requested =
-      node.fence_requested || (node.loss && node.loss->manual == ManualFence::requested);
-  if (!state.is_armed() && !requested && operation.kind != PowerOpKind::power_status) {
+  if (auto reason = late_blocker(state, node)) {
     local.result = PowerOperationResult{
-        operation.id, target, Outcome::failed_without_effect, {}, {}, {}, disarm_notice(state)};
+        operation.id, target, Outcome::failed_without_effect, {}, {}, {}, std::move(reason)};
     context.wake_at(context.now());  // the next step reports it
     return;
   }
