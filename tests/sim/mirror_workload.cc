@@ -44,12 +44,11 @@ bool is_sound(const SimDrbd& drbd, const DrbdEnd& end) {
 }
 
 // Returns whether the primary has missed the end of a resynchronization, after which its peer has
-// begun a generation without writing to it. DRBD then finds that peer newer (M6).
-bool is_overtaken(const DrbdEnd& end, const DrbdEnd& peer) {
+// begun a generation that has no acknowledged write. DRBD then finds that peer newer (M6).
+bool is_overtaken(const SimDrbd& drbd, const DrbdEnd& end, const DrbdEnd& peer) {
   if (!end.primary || !end.has_disk() || !peer.has_disk()) return false;
   const DrbdUuids& own = end.metadata().uuids;
-  return own.bitmap != 0 && own.current == peer.metadata().uuids.bitmap &&
-         peer.metadata().out_of_sync.none();
+  return own.bitmap != 0 && own.current == peer.metadata().uuids.bitmap && is_sound(drbd, end);
 }
 
 std::vector<std::string> mirrors_of_plan(const ClusterState& state, const PlanState& plan) {
@@ -447,7 +446,7 @@ void MirrorWorkload::unblock() {
       // M6: after a reboot, nothing shows that this generation has no writes of its own.
       const bool lacks_evidence = end.split_brain && end.has_disk() &&
                                   end.metadata().uuids.current == end.released_in_earlier_boot;
-      if (lacks_evidence || is_overtaken(end, peer)) attended_.insert(name);
+      if (lacks_evidence || is_overtaken(drbd, end, peer)) attended_.insert(name);
       // M8: a copy whose disk has failed unrecorded has old stamps, like one that was rolled back.
       if (is_doubted(mirror, id) && !is_sound(drbd, end)) attended_.insert(name);
       // The operator removes a disk again that was put back and is refused.
@@ -490,6 +489,11 @@ void MirrorWorkload::unblock() {
                  (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
         command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
+        // The VM began to run there before it was given this disk. The rejection asks for a stop.
+        if (is_in_use_on(state, mirror, peer) && !other.primary && !is_current(mirror, peer)) {
+          const std::string& vm = vm_of(state, mirror)->name;
+          cluster_.send(best->id(), VmCommand{vm, VmCommandKind::restart, false});
+        }
       } else if (mirror.mismatch != 0 && (copy.is_unproven || mirror.copies.at(peer).is_unproven)) {
         // M8: no guest begins to use such a copy until one of the two has been given up.
         const NodeId idle = is_in_use_on(state, mirror, peer) ? id : peer;
