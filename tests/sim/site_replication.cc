@@ -547,6 +547,10 @@ void SimReplication::receive(const Delta& delta) {
 void SimReplication::report_journal(VmId vm, const std::string& error) {
   const SimSiteDisk& disk = site_.disk(vm);
   const auto& journal = disk.journal;
+  if (!error.empty() && error != reported_[vm].error) {
+    env_.trace.log(
+        [&] { return name_of(host_.id) + "      replica " + name_of(vm) + ": " + error; });
+  }
   VmReplication seen{receivers_.at(vm).settings.generation};
   seen.error = error;
   if (!journal.empty()) {

@@ -82,6 +82,10 @@ void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
       is_replica(member.disks) && !member.has_point) {
     state.partial_disks.merge(exclusive_disks(domain->devices));
   }
+  // The snapshots of a replica are unusable, because the other site has written to its disks.
+  constexpr std::uint32_t kLineageLevel = 3;
+  const bool is_own = member.disks == DiskRole::live || member.disks == DiskRole::diverged;
+  if (!is_own && state.feature_level >= kLineageLevel) ++vm.disks.lineage;
   vm.restraints.plan = PlanGate::open;
   vm.disks.tracking_ended = true;
 }

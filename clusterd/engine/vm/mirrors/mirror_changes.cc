@@ -9,8 +9,8 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/model/config/mirror_queries.h"
-#include "clusterd/notices/core.h"
 #include "clusterd/model/vm/canary_mirror.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/mirrors.h"
 
@@ -209,8 +209,9 @@ class MirrorChangeChecker {
 
   // A guest keeps a disk that is no longer declared, and may have one that was attached by virsh.
   void check_known_vm(const VmId& id, const VmState& vm) {
+    const bool has_other_disks = vm.definition.effective || !replica_mirrors(state_, vm).empty();
     const bool keeps_disks =
-        !vm.holders.empty() || vm.hold || (vm.definition.effective && next_.vms.contains(vm.name));
+        !vm.holders.empty() || vm.hold || (has_other_disks && next_.vms.contains(vm.name));
     if (!keeps_disks) return;
     for (const std::string& mirror : mirrors_of(state_, vm)) {
       const bool is_taken = new_users_.contains(mirror) && new_users_.at(mirror) != id;

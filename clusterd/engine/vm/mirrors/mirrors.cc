@@ -310,6 +310,22 @@ std::optional<Notice> copy_problem(const ClusterState& state, const std::string&
   return logged == CopyState::discarded ? std::nullopt : volume_problem(state, name, id, facts);
 }
 
+std::set<std::string> replica_mirrors(const ClusterState& state, const VmState& vm) {
+  constexpr std::uint32_t kFirstLevel = 3;
+  std::set<std::string> names;
+  if (state.sites.plans.empty() || state.feature_level < kFirstLevel) return names;
+  const VmDeclaration* declared = vm_declaration(state, vm);
+  if (declared == nullptr) return names;
+  for (const auto& [plan_name, plan] : state.sites.plans) {
+    const auto member = plan.vms.find(declared->domain.uuid);
+    if (!plan.home || member == plan.vms.end()) continue;
+    for (const std::string& source : member->second.live_disks) {
+      if (const std::string* name = mirror_at(state.config, source)) names.insert(*name);
+    }
+  }
+  return names;
+}
+
 std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm) {
   if (state.config.mirrors.empty()) return {};
   std::set<std::string> names;
@@ -321,6 +337,7 @@ std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm
   const bool only_restores = vm.operation && is_disk_job(vm.operation->kind) && !active_on(vm) &&
                              vm.disks.restore && !vm.disks.restore->found_guest;
   if (!vm.holders.empty() && !only_restores) names.merge(opened_mirrors(state, vm));
+  names.merge(replica_mirrors(state, vm));
   return {names.begin(), names.end()};
 }
 

@@ -101,7 +101,11 @@ namespace clusterd {
 
 // ---- The mirrors of a VM ----
 
-// Returns the sorted names of the declared mirrors that the VM may have open or starts with.
+// Returns the mirrors that a VM had when it left this site, if that is its home and it is still
+// away. Its replica is written to them even if its declaration here no longer has them.
+[[nodiscard]] std::set<std::string> replica_mirrors(const ClusterState& state, const VmState& vm);
+// Returns the sorted names of the declared mirrors that the VM may have open or starts with, or
+// to which its replica is written.
 [[nodiscard]] std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm);
 
 // The start guard (M1). Blocks a start on `node`, and a migration to it, unless it has a usable

@@ -1,6 +1,9 @@
 #include "clusterd/engine/admin/commands/apply_config.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/engine/data/sites/plan_members.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/removals.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/support/catch.h"
@@ -224,6 +227,37 @@ void dissolve(LoggedCluster& site) {
 }
 
 }  // namespace
+
+TEST_CASE_METHOD(TwoSites,
+                 "plan ownership: a replica that leaves its plan has no usable snapshot") {
+  const auto changes_lineage = [](LoggedCluster& site) {
+    site.state().feature_level = kFeatureLevel;
+    const std::uint64_t before = site.vm_state("web").disks.lineage;
+    dissolve(site);
+    return site.vm_state("web").disks.lineage != before;
+  };
+  CHECK(changes_lineage(south));
+  CHECK_FALSE(changes_lineage(north));
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: the replica at home keeps an undeclared mirror") {
+  const auto keeps_mirror = [](LoggedCluster& site) {
+    ClusterState& state = site.state();
+    state.feature_level = kFeatureLevel;
+    state.config.mirrors["old"].minor = 7;
+    site.vm_state("web").holders.clear();
+    state.sites.plans.at("shop").vms.at(site.web).live_disks = {"/dev/drbd7"};
+    ChangeConfiguration deletion;
+    deletion.deletions = {{ConfigSection::mirrors, "old"}};
+    const bool is_rejected = std::ranges::any_of(
+        validate_change(state, deletion).findings,
+        [](const Finding& one) { return one.notice == notice::config_mirror_in_use; });
+    CHECK(is_rejected == !mirrors_of(state, site.vm_state("web")).empty());
+    return is_rejected;
+  };
+  CHECK(keeps_mirror(north));
+  CHECK_FALSE(keeps_mirror(south));
+}
 
 TEST_CASE_METHOD(TwoSites, "plan ownership: a holder from before a cold start prevents no hold") {
   north.leaves_ring(n1);
