@@ -257,6 +257,13 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
     return;
   }
   Loss& loss = *node.loss;
+  // A fence that its executor has declined is no attempt, or `confirm-dead` would assume that the
+  // device was queried (R26). Levels before that of satellites count it.
+  const bool is_declined = body.outcome == Outcome::failed_without_effect && body.level.empty() &&
+                           body.statuses.empty() && loss.manual != ManualFence::requested &&
+                           !node.fence_requested &&
+                           (!state.is_armed() || satellite_loss_blocker(state));
+  if (is_declined && state.feature_level >= kSatelliteLevel) return;
   ++loss.attempts;
   node.fence_requested.reset();  // as for any lost node, rejoining now cancels the fence
   const bool any_on = std::any_of(body.statuses.begin(), body.statuses.end(),

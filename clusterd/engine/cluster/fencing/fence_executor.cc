@@ -53,7 +53,7 @@ FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const
 }
 
 // Returns why the node's open operation must not begin, although the coordinator has decided it.
-std::optional<Notice> late_blocker(const ClusterState& state, const NodeState& node) {
+std::optional<Notice> dispatch_blocker(const ClusterState& state, const NodeState& node) {
   const PowerOpKind kind = node.power->kind;
   const bool requested =
       node.fence_requested || (node.loss && node.loss->manual == ManualFence::requested);
@@ -61,7 +61,7 @@ std::optional<Notice> late_blocker(const ClusterState& state, const NodeState& n
   if (!state.is_armed()) return disarm_notice(state);  // R28
   // R41: satellites that fall silent together with a voter are reported only in the new view,
   // at the same time as the coordinator decides to fence that voter.
-  return kind == PowerOpKind::fence ? satellite_loss_blocker(state) : std::nullopt;
+  return kind == PowerOpKind::fence && node.loss ? satellite_loss_blocker(state) : std::nullopt;
 }
 
 }  // namespace
@@ -180,7 +180,7 @@ void FenceExecutor::begin(StepContext& context, NodeId target, const NodeState& 
                                         notice::power_operation_already_executed()};
     return;
   }
-  if (auto reason = late_blocker(state, node)) {
+  if (auto reason = dispatch_blocker(state, node)) {
     local.result = PowerOperationResult{
         operation.id, target, Outcome::failed_without_effect, {}, {}, {}, std::move(reason)};
     context.wake_at(context.now());  // the next step reports it

@@ -60,7 +60,8 @@ bool PowerPrecheck::on(StepContext& context, const PowerOperationEnded& event) {
   } else if (!check.first_off) {
     check.first_off = now;
     // An agent reads the status at the end of its run, so the interval includes the next run.
-    const Duration agent_time = now - query->since;
+    // That run is often a little faster, and a result that is too early costs a third one.
+    const Duration agent_time = (now - query->since) * 7 / 8;
     check.phase = Scheduled{now + std::max(interval - agent_time, Duration(0))};
   } else if (now - *check.first_off >= interval && !event.level.empty()) {
     check.phase = ConfirmedOff{event.level, now, {}};

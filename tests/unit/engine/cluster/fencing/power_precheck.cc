@@ -43,7 +43,7 @@ TEST_CASE_METHOD(PrecheckBench, "power pre-check: a dedicated port halves the in
   const bool is_dedicated = GENERATE(false, true);
   const Duration interval = GENERATE(499ms, 500ms);
   cluster.state().config.fence_devices.at("bmc-n3").dedicated_port = is_dedicated;
-  device_reports(Power::off, 1s);
+  device_reports(Power::off, 2s);
   precheck.reconcile(*this);
   const OpId op = only<DispatchPower>().op;
   next_step(interval);
@@ -55,7 +55,7 @@ TEST_CASE_METHOD(PrecheckBench, "power pre-check: a dedicated port halves the in
 }
 
 TEST_CASE_METHOD(PrecheckBench, "power pre-check: anything less does not replace fencing (R18)") {
-  device_reports(Power::off, 1s);
+  device_reports(Power::off, 2s);
   SECTION("there is only one result") {}
   SECTION("the device then reports on") {
     device_reports(Power::on);
