@@ -38,7 +38,6 @@ std::optional<Digest> agreed_digest(const ClusterState& state,
 }  // namespace
 
 void DigestChecker::on_applied(StepContext& context) {
-  constexpr std::uint64_t kDigestInterval = 64;  // entries
   const ClusterState& state = context.state();
   if (state.position.index.value % kDigestInterval != 0) return;
   // Reading the whole state takes time for each VM, so a larger state is read less often.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <utility>
 
 #include "clusterd/model/state_digest.h"
 
@@ -39,6 +40,8 @@ bool is_in(VmSet set, const VmState& vm) {
       return vm.disks.tracking_ended;
     case VmSet::changed:
       return vm.live.task || (vm.live.pending && !vm.holders.empty());
+    case VmSet::redefined:
+      return vm.definition.effective.has_value();
     case VmSet::count:
       break;
   }
@@ -66,11 +69,18 @@ void add_usage(VmUsage& usage, const Resources& size) {
 }  // namespace
 
 void VmTable::Summary::add(const value_type& vm) {
-  digest += vm_digest(vm.first, vm.second, feature_level).value;
+  unhashed.insert(vm.first);
   for_each_set_of(vm.second, [&](VmSet set) { groups[set].insert(vm.first); });
   for (const auto& [host, observed] : vm.second.holders) {
     ++holders[host];
     if (groups[host.node].insert(vm.first).second) add_usage(usage[host.node], vm.second.size);
+  }
+}
+
+void VmTable::Summary::hash(const Map& vms) {
+  for (const VmId& id : std::exchange(unhashed, {})) {
+    const auto vm = vms.find(id);
+    if (vm != vms.end()) digest += vm_digest(id, vm->second, feature_level).value;
   }
 }
 
@@ -82,7 +92,7 @@ void VmTable::Summary::remove(const value_type& vm) {
     if (members.empty()) groups.erase(group);
     return was_member;
   };
-  digest -= vm_digest(vm.first, vm.second, feature_level).value;
+  if (!unhashed.contains(vm.first)) digest -= vm_digest(vm.first, vm.second, feature_level).value;
   for_each_set_of(vm.second, leave);
   const Resources& size = vm.second.size;
   for (const auto& [host, observed] : vm.second.holders) {
@@ -199,6 +209,10 @@ Digest VmTable::digest(std::uint32_t feature_level) const {
   if (summary_ && summary_->feature_level == feature_level) {
     sum = summary_->digest;
     for_each_touched(add);
+    for (const VmId& id : summary_->unhashed) {
+      const auto vm = vms_.find(id);
+      if (vm != vms_.end() && !touched_.contains(id)) add(*vm);
+    }
   } else {
     std::for_each(vms_.begin(), vms_.end(), add);
   }
@@ -221,7 +235,7 @@ void VmTable::settle(const Position& position, std::uint32_t feature_level) {
   if (summary_ && summary_->feature_level == feature_level) {
     for_each_touched([&](const value_type& vm) { summary_->add(vm); });
   } else {
-    summary_.emplace(Summary{feature_level, 0, {}, {}, {}});
+    summary_.emplace(Summary{feature_level, 0, {}, {}, {}, {}});
     for (const value_type& vm : vms_) summary_->add(vm);
   }
   // A position is marked only once. Later changes at the same position count as changes since then.
@@ -231,6 +245,7 @@ void VmTable::settle(const Position& position, std::uint32_t feature_level) {
   const bool is_marked = last != changes_.rend() && std::get<Position>(*last) == position;
   std::copy(touched_.begin(), touched_.end(), std::back_inserter(changes_));
   touched_.clear();
+  if (position.index.value % kDigestInterval == 0) summary_->hash(vms_);
   if (!is_marked) changes_.emplace_back(position);
   // A reader that is further behind than this loses little by reading all VMs.
   constexpr std::size_t kMinChanges = 64;
@@ -239,10 +254,14 @@ void VmTable::settle(const Position& position, std::uint32_t feature_level) {
 
 bool VmTable::is_consistent() const {
   if (!summary_) return true;
-  Summary expected{summary_->feature_level, 0, {}, {}, {}};
+  Summary expected{summary_->feature_level, 0, {}, {}, {}, {}};
   for (const value_type& vm : vms_) {
-    if (!touched_.contains(vm.first)) expected.add(vm);
+    if (touched_.contains(vm.first)) continue;
+    expected.add(vm);
+    if (summary_->unhashed.contains(vm.first)) continue;
+    expected.digest += vm_digest(vm.first, vm.second, expected.feature_level).value;
   }
+  expected.unhashed = summary_->unhashed;
   return expected == *summary_;
 }
 

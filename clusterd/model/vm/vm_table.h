@@ -42,6 +42,7 @@ enum class VmSet : std::uint8_t {
   restoring,   // has an unfinished restore
   untracked,   // may have unused bitmaps
   changed,     // has a holder, and declared changes that have not taken effect
+  redefined,   // has recorded changes, with which its devices differ from the declared ones
   count,       // not a set
 };
 
@@ -55,6 +56,9 @@ struct VmUsage {
 
   friend bool operator==(const VmUsage&, const VmUsage&) = default;
 };
+
+// The replicas compare a digest of their states at every log index that is a multiple of this.
+inline constexpr std::uint64_t kDigestInterval = 64;
 
 class VmTable {
   using Map = std::map<VmId, VmState>;
@@ -129,12 +133,16 @@ class VmTable {
   // Covers exactly the VMs that are not touched.
   struct Summary {
     std::uint32_t feature_level = 0;
-    std::uint64_t digest = 0;  // the sum of the digests of the VMs
+    // The sum of the digests of the VMs, except for `unhashed`. Hundreds of nodes report on a new
+    // VM, and hashing it after each report would be most of that work.
+    std::uint64_t digest = 0;
+    std::set<VmId> unhashed;  // may include touched and erased VMs
     std::map<Group, std::set<VmId>> groups;
     FlatMap<NodeId, VmUsage> usage;
     FlatMap<NodeBoot, std::size_t> holders;
 
     void add(const value_type& vm);
+    void hash(const Map& vms);  // precondition: no VM is touched
     void remove(const value_type& vm);
     friend bool operator==(const Summary&, const Summary&) = default;
   };

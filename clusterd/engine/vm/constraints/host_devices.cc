@@ -1,5 +1,7 @@
 #include "clusterd/engine/vm/constraints/host_devices.h"
 
+#include <algorithm>
+
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/notices/host_devices.h"
@@ -28,7 +30,8 @@ std::set<Need> exclusive_needs_of(const ClusterState& state, const VmId& id) {
 
 std::optional<Configuration> with_changed_devices(const ClusterState& state) {
   std::optional<Configuration> config;
-  for (const auto& [id, vm] : state.vms) add_changed_devices(state, vm, config);
+  for (const auto& [id, vm] : state.vms.in(VmSet::redefined))
+    add_changed_devices(state, vm, config);
   return config;
 }
 
@@ -40,7 +43,10 @@ Relations relations_of(const ClusterState& state) {
 Relations relations_on(const ClusterState& state, const VmId& vm, NodeId node) {
   std::optional<Configuration> config;
   add_changed_devices(state, state.vms.at(vm), config);
-  for (const auto& [id, other] : state.vms.on(node)) add_changed_devices(state, other, config);
+  for (const auto& [id, other] : state.vms.in(VmSet::redefined)) {
+    const auto is_there = [&](const auto& holder) { return holder.first.node == node; };
+    if (std::ranges::any_of(other.holders, is_there)) add_changed_devices(state, other, config);
+  }
   return Relations(config ? *config : state.config);
 }
 
