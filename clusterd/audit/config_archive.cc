@@ -39,27 +39,55 @@ Authorship authorship_of(const ClusterState& state) {
   return {state.time};
 }
 
-// Each part is a Declarations in the layout that later versions of clusterd can read.
-std::vector<std::string> split_configuration(const Configuration& config) {
-  std::map<std::uint64_t, Declarations> parts;
-  Declarations& common = parts[kVmParts];
-  common.cluster = config.cluster;
-  for_each_section([&](const auto& row) {
-    if (row.id != ConfigSection::vms) common.*row.declared = config.*row.stored;
-  });
-  for (auto vm = config.vms.begin(); vm != config.vms.end(); ++vm) {
-    Declarations& part = parts[digest_of(vm->first).value % kVmParts];
+std::uint64_t part_of(const std::string& vm) {
+  return digest_of(vm).value % kVmParts;
+}
+
+// Each part is a Declarations in the layout that later versions of clusterd can read. The part
+// kVmParts has everything but the VMs.
+std::string encode_part(const Configuration& config, std::uint64_t index,
+                        const std::vector<VmDeclarations::const_iterator>& vms) {
+  Declarations part;
+  if (index == kVmParts) {
+    part.cluster = config.cluster;
+    for_each_section([&](const auto& row) {
+      if (row.id != ConfigSection::vms) part.*row.declared = config.*row.stored;
+    });
+  }
+  for (const auto& vm : vms) {
     part.vms.adopt(vm);
     const auto xml = config.domain_xml.find(vm->second.domain.xml);
     if (xml != config.domain_xml.end()) part.domain_xml.adopt(xml);
   }
-  std::vector<std::string> encoded;
-  for (const auto& [index, part] : parts) {
-    SizedSink sink;
-    write(sink, part);
-    encoded.push_back(std::move(sink).take());
+  SizedSink sink;
+  write(sink, part);
+  return std::move(sink).take();
+}
+
+using PartDigests = std::map<std::uint64_t, Digest>;
+
+// Returns the parts, which refer to `config`. `digests` describes the parts of `before`, and is
+// updated. Only the parts that differ are encoded.
+std::vector<history::VersionPart> split_configuration(const Configuration& config,
+                                                      const Configuration& before,
+                                                      PartDigests& digests) {
+  digests.erase(kVmParts);
+  for_each_difference(before.vms, config.vms,
+                      [&](const std::string& name, auto*, auto*) { digests.erase(part_of(name)); });
+  std::map<std::uint64_t, std::vector<VmDeclarations::const_iterator>> members{{kVmParts, {}}};
+  for (auto vm = config.vms.begin(); vm != config.vms.end(); ++vm) {
+    members[part_of(vm->first)].push_back(vm);
   }
-  return encoded;
+  std::vector<history::VersionPart> parts;
+  for (auto& part : members) {
+    const std::uint64_t index = part.first;
+    auto content = [&config, index, vms = std::move(part.second)] {
+      return encode_part(config, index, vms);
+    };
+    if (!digests.contains(index)) digests[index] = digest_of(content());
+    parts.push_back({digests.at(index), std::move(content)});
+  }
+  return parts;
 }
 
 }  // namespace
@@ -84,9 +112,12 @@ class ConfigArchive::Disk {
     const Status stored = file ? std::move(file).value().store(
                                      {cluster.str(), config.version.value,
                                       summary.dump(-1, ' ', true, Json::error_handler_t::replace),
-                                      split_configuration(config)})
+                                      split_configuration(config, before, digests_)})
                                : Status(file.error());
-    if (!stored) saved_ = before;
+    if (!stored) {
+      saved_ = before;
+      digests_.clear();
+    }
     return stored;
   }
 
@@ -125,6 +156,7 @@ class ConfigArchive::Disk {
   const std::string path_;
   const std::string node_;
   Configuration saved_;
+  PartDigests digests_;  // of some parts of `saved_`
 };
 
 ConfigArchive::ConfigArchive(Loop& loop, std::string file, std::string node,

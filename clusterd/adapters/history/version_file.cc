@@ -1,6 +1,5 @@
 #include "clusterd/adapters/history/version_file.h"
 
-#include "clusterd/base/digest.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd::history {
@@ -19,10 +18,14 @@ constexpr const char* kVersionSchema = R"(
 
 Status add_version(Database& database, const StoredVersion& version) {
   std::string digests;
-  Query add(database, "INSERT OR IGNORE INTO parts VALUES (?, ?)");
-  for (const std::string& part : version.parts) {
-    const auto digest = static_cast<std::int64_t>(digest_of(part).value);
-    if (const Status added = add.bind(digest).bind_blob(part).run(); !added) return added;
+  Query find(database, "SELECT 1 FROM parts WHERE digest = ?");
+  Query add(database, "INSERT INTO parts VALUES (?, ?)");
+  for (const VersionPart& part : version.parts) {
+    const auto digest = static_cast<std::int64_t>(part.digest.value);
+    bool is_stored = false;
+    Status done = find.bind(digest).run([&] { is_stored = true; });
+    if (done && !is_stored) done = add.bind(digest).bind_blob(part.content()).run();
+    if (!done) return done;
     add_to_list(digests, std::to_string(digest));
   }
   digests = "[" + digests + "]";

@@ -2,18 +2,25 @@
 // parts, and equal parts are stored once. All calls block, and fail if the disk does.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "clusterd/adapters/history/database.h"
+#include "clusterd/base/digest.h"
 
 namespace clusterd::history {
+
+struct VersionPart {
+  Digest digest;                         // of the content
+  std::function<std::string()> content;  // is called only if the file lacks this part
+};
 
 struct StoredVersion {
   std::string cluster;
   std::uint64_t number = 0;
   std::string summary;
-  std::vector<std::string> parts;
+  std::vector<VersionPart> parts;
 };
 
 class VersionFile {

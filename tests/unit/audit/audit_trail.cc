@@ -1,10 +1,13 @@
 #include "clusterd/audit/audit_trail.h"
 
 #include <condition_variable>
+#include <filesystem>
 #include <fstream>
 #include <future>
 
 #include "clusterd/adapters/history/version_file.h"
+#include "clusterd/audit/config_archive.h"
+#include "clusterd/model/serialization.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/audit.h"
 #include "tests/support/catch.h"
@@ -277,22 +280,53 @@ TEST_CASE_METHOD(Trail, "audit: only its own process completes a report, and onl
 }
 
 TEST_CASE("config history: it is bounded, shares parts, and follows a replaced state") {
+  const auto parts = [](const std::vector<std::string>& contents) {
+    std::vector<history::VersionPart> all;
+    for (const std::string& one : contents) all.push_back({digest_of(one), [one] { return one; }});
+    return all;
+  };
   using Texts = std::vector<std::string>;
   const test::TemporaryFolder folder("/dev/shm");
   auto file = history::VersionFile::open(folder.path + "/versions").value();
   const std::string common(1000, '\0');
   for (std::uint64_t number = 1; number <= 210; ++number) {
     const std::string name = std::to_string(number);
-    REQUIRE(file.store({"c", number, name, {common, name}}, 2000).ok());
+    REQUIRE(file.store({"c", number, name, parts({common, name})}, 2000).ok());
   }
   CHECK(file.parts(10).value().empty());
   CHECK(file.parts(11).value() == Texts{common, "11"});
-  REQUIRE(file.store({"c", 13, "again", {common, "13"}}).ok());
+  REQUIRE(file.store({"c", 13, "again", parts({common, "13"})}).ok());
   CHECK(file.summaries().value() == Texts{"11", "12", "13"});
-  REQUIRE(file.store({"c", 13, "other", {common, "xx"}}, 1004).ok());
+  REQUIRE(file.store({"c", 13, "other", parts({common, "xx"})}, 1004).ok());
   CHECK(file.summaries().value() == Texts{"12", "other"});
-  REQUIRE(file.store({"d", 20, "new", {common}}, 1).ok());
+  REQUIRE(file.store({"d", 20, "new", parts({common})}, 1).ok());
   CHECK(file.summaries().value() == Texts{"new"});
+}
+
+TEST_CASE("config history: each version is complete, although only changed parts are encoded") {
+  const test::TemporaryFolder folder("/dev/shm");
+  const std::string path = folder.path + "/versions";
+  ManualLoop loop;
+  ConfigArchive archive(loop, path, "n1", [] {});
+  ClusterState state;
+  const auto save_and_compare = [&] {
+    state.config.version = state.config.version.next();
+    REQUIRE(archive.update(state));
+    std::optional<ControlReply> reply;
+    archive.query({state.config.version}, [&](const ControlReply& found) { reply = found; });
+    while (!reply) loop.run_posted();
+    CHECK(from_bytes<Configuration>(reply->payload) == state.config);
+  };
+  for (int number = 0; number < 300; ++number) state.config.vms["vm" + std::to_string(number)];
+  save_and_compare();
+  state.config.vms["vm7"].policy.priority = 900;
+  save_and_compare();
+  state.config.vms.erase("vm8");
+  state.config.nodes["n2"];
+  save_and_compare();
+  std::filesystem::remove(path);
+  state.config.vms["new"];
+  save_and_compare();
 }
 
 }  // namespace audit_trail_test
