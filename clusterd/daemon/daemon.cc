@@ -147,7 +147,8 @@ class Daemon {
     bool posted = false;
     Loop::TimerId timer = Loop::kNoTimer;
   };
-  NextRun next_run_;  // of the driver
+  NextRun next_run_;    // of the driver
+  Instant trimmed_at_;  // the heap
   const std::shared_ptr<StateReaders> readers_ = std::make_shared<StateReaders>();
 
   // These are destroyed in reverse order, so each one's threads may use the earlier ones.
@@ -301,7 +302,11 @@ void Daemon::run_driver() {
   driver_->run_pending(watchdog::boottime());
   control_->update_access(driver_->controller().state());
   metrics_->observe(metrics::Timed::event_loop, "", work.seconds());
-  if (constexpr double kLongTurn = 0.1; work.seconds() > kLongTurn) {
+  constexpr double kLongTurn = 0.1;
+  constexpr Duration kTrimInterval{20000};  // a scratch state is freed without a long turn
+  const Instant ended = watchdog::boottime();
+  if (work.seconds() > kLongTurn || ended - trimmed_at_ > kTrimInterval) {
+    trimmed_at_ = ended;
     background_.submit([] {
       trim_heap();
       return [] {};

@@ -166,8 +166,18 @@ void StateCache::read(const Visitor& visit) {
 
 ControlReply StateCache::serve(const ControlRequest& request, const Reading* reading) {
   if (reading == nullptr) return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
+  const bool is_review = std::holds_alternative<ApplyConfiguration>(request);
+  const std::shared_ptr<ScratchState> scratch = is_review ? keep_scratch() : nullptr;
   return serve_query(request, *reading->state, reading->local, reading->now, reserve_,
-                     archive_.get(), &scratch_);
+                     archive_.get(), scratch.get());
+}
+
+// Between reviews, only their timers own the scratch state. It is freed when the last one expires.
+std::shared_ptr<ScratchState> StateCache::keep_scratch() {
+  std::shared_ptr<ScratchState> scratch = scratch_.lock();
+  if (!scratch) scratch_ = scratch = std::make_shared<ScratchState>();
+  loop_.post([&loop = loop_, scratch] { loop.add_timer(ScratchState::kLifetime, [scratch] {}); });
+  return scratch;
 }
 
 }  // namespace clusterd

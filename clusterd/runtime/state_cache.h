@@ -78,6 +78,7 @@ class StateCache {
   // Returns null if the loop has never responded.
   [[nodiscard]] std::shared_ptr<const Reading> begin_reading();
   [[nodiscard]] ControlReply serve(const ControlRequest& request, const Reading* reading);
+  [[nodiscard]] std::shared_ptr<ScratchState> keep_scratch();
 
   Loop& loop_;
   const Duration timeout_;
@@ -86,7 +87,7 @@ class StateCache {
   std::shared_ptr<Shared> shared_;
   std::optional<Image> last_;  // without its state
   ReserveWatch reserve_;
-  ScratchState scratch_;
+  std::weak_ptr<ScratchState> scratch_;
 };
 
 }  // namespace clusterd

@@ -1,5 +1,7 @@
 #include "resource-agents/libvirt/connection/event_connection.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <array>
 #include <atomic>
@@ -95,6 +97,7 @@ EventLoop::EventLoop() : state_(std::make_shared<State>()) {
   if (!registered) return;
   wake_timer_ = virEventAddTimeout(-1, ignore_timer, nullptr, nullptr);
   thread_ = std::thread([state = state_] {
+    ::pthread_setname_np(::pthread_self(), "libvirt-events");
     while (!state->stopping) virEventRunDefaultImpl();
   });
 }

@@ -1,5 +1,7 @@
 #include "resource-agents/libvirt/connection/worker_pool.h"
 
+#include <pthread.h>
+
 #include <algorithm>
 #include <system_error>
 #include <vector>
@@ -138,6 +140,7 @@ void WorkerPool::close_session(std::unique_lock<std::mutex>& lock,
 }
 
 void WorkerPool::work_loop(const std::shared_ptr<State>& state, std::size_t kind) {
+  ::pthread_setname_np(::pthread_self(), "libvirt-worker");
   std::unique_ptr<Session> session;
   std::unique_lock lock(state->mutex);
   auto end = Clock::now() + state->options.idle;

@@ -541,6 +541,7 @@ std::uint64_t RequestTracker::prepare_pending(StepContext& context) {
       command.body =
           projected ? prepare_proposal(*projected, std::move(command.body), now)
                     : prepare_proposal(context.state(), std::move(command.body), now, scratch_);
+      scratch_expires_ = context.now() + ScratchState::kLifetime;
       proposing->prepared = true;
     }
     earlier.push_back(&command.body);
@@ -585,6 +586,10 @@ std::optional<ControlReply> RequestTracker::poll(StepContext& context, Command& 
 }
 
 void RequestTracker::reconcile(StepContext& context) {
+  if (context.now() >= scratch_expires_) {
+    scratch_ = {};
+    scratch_expires_ = Instant::max();
+  }
   if (bootstrap_ && context.synced()) {
     send_reply(context, bootstrap_->client, ReplyCode::done,
                notice::init_done(context.state().name));

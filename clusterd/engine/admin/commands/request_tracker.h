@@ -128,8 +128,9 @@ class RequestTracker {
   std::map<std::uint64_t, Command> commands_;  // by command id
   std::uint64_t next_command_ = 1;
   std::optional<BootstrapRequest> bootstrap_;
-  std::optional<Instant> deciding_since_;  // set while a batch needs several steps to decide
-  ScratchState scratch_;                   // not part of a checkpoint
+  std::optional<Instant> deciding_since_;     // set while a batch needs several steps to decide
+  ScratchState scratch_;                      // not part of a checkpoint
+  Instant scratch_expires_ = Instant::max();  // not part of a checkpoint
 };
 
 }  // namespace clusterd

@@ -26,6 +26,9 @@ struct CopyBasis {
 // depends on what it holds, so it is not part of a checkpoint.
 class ScratchState {
  public:
+  // A scratch state is as large as the replica, so it should be freed after this long without use.
+  static constexpr Duration kLifetime{60000};
+
   // Calls `use` with a copy of `source`, which it may change, and returns its result. The sources
   // of all calls must be states that a replica has had, or unchanged copies of such states.
   template <class Use>
