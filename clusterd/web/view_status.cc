@@ -401,6 +401,7 @@ Json nodes_view(const Json& status) {
     std::replace(label.begin(), label.end(), '_', ' ');
     const auto role = enum_at<NodeRole>(node, "role");
     if (role != NodeRole::worker) add_to_list(label, role == NodeRole::backup ? "spare" : "quorum");
+    if (enum_at<NodeKind>(node, "kind") == NodeKind::satellite) add_to_list(label, "satellite");
     node["label"] = label;
     node["memory_percent"] = total == 0 ? 0 : std::min<std::uint64_t>(100, used * 100 / total);
     node["memory_text"] = role == NodeRole::quorum ? "runs no VMs"

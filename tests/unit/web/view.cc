@@ -24,6 +24,7 @@ Json status_of(Json vms) {
              {"state", "online"},
              {"reason", nullptr},
              {"role", "worker"},
+             {"kind", "voter"},
              {"degraded", false},
              {"memory_total", 3U << 20},
              {"memory_used", 1U << 20}}}},
