@@ -63,7 +63,7 @@ bool reaches_disks(const ClusterState& state, VmId id, NodeId node) {
     return copy.state == CopyState::current && copy.observed &&
            copy.reporter == state.view.voters.at(node).incarnation &&
            copy.observed->facts.disk == MirrorDisk::up_to_date &&
-           copy.observed->facts.is_connected();
+           copy.observed->facts.is_connected() && !copy.observed->facts.hung;
   });
 }
 
