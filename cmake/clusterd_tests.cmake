@@ -110,7 +110,10 @@ endfunction()
 # The benchmarks are built only on request. tests/bench/README.md describes them.
 clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
 clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
-set_target_properties(placement_bench plan_file_bench PROPERTIES EXCLUDE_FROM_ALL ON)
+clusterd_program(simulated_satellites tests/bench/simulated_satellites.cc ALONE
+  DEPENDS simlib adapters_satellites LIBS Threads::Threads)
+set_target_properties(placement_bench plan_file_bench simulated_satellites
+  PROPERTIES EXCLUDE_FROM_ALL ON)
 
 # Tests the web console in a real browser, with synthetic states that are large or rare.
 function(clusterd_web_tests)

@@ -21,18 +21,29 @@
 
 namespace clusterd::sim {
 
-class SimLinks {
+// Connects the daemons of simulated hosts. A benchmark implements it with real connections.
+class LinkProvider {
+ public:
+  virtual ~LinkProvider() = default;
+
+  // Returns the port for a daemon that is about to start. It is valid until detach().
+  [[nodiscard]] virtual SatelliteLinks& port(NodeId node) = 0;
+  // `post` passes an event to the daemon, and `wake` is called after each call of the listener.
+  virtual void attach(NodeId node, LinkListener& listener, std::function<void(Event)> post,
+                      std::function<void()> wake) = 0;
+  // The daemon's process has ended. Its host closes the links unless it has lost power.
+  virtual void detach(NodeId node, bool closes) = 0;
+};
+
+class SimLinks final : public LinkProvider {
  public:
   SimLinks(SimEnv& env, SimNetwork& network) : env_(env), network_(network) {}
 
   // ---- daemons ----
-  // Returns the port for a daemon that is about to start. It is valid until detach().
-  [[nodiscard]] SatelliteLinks& port(NodeId node);
-  // `post` passes an event to the daemon, and `wake` is called after each call of the listener.
+  [[nodiscard]] SatelliteLinks& port(NodeId node) override;
   void attach(NodeId node, LinkListener& listener, std::function<void(Event)> post,
-              std::function<void()> wake);
-  // The daemon's process has ended. Its host closes the links unless it has lost power.
-  void detach(NodeId node, bool closes);
+              std::function<void()> wake) override;
+  void detach(NodeId node, bool closes) override;
 
   // ---- the operator ----
   // Adds the satellite to the list on every voter.

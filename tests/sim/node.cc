@@ -25,7 +25,7 @@ std::string code_first(const std::string& line) {
 
 }  // namespace
 
-SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimLinks& links,
+SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, LinkProvider& links,
                  SimDevices& devices, DispatchObserver& observer, SimNodeOptions options,
                  Hooks hooks)
     : env_(env),
@@ -318,7 +318,8 @@ void SimNode::run() {
   // Events for a frozen daemon wait in the driver's queue, as they would in a socket.
   if (!responsive()) return;
   const Instant now = clock_.monotonic();
-  if (const WallClockRead read{clock_.wall(), now}; read.differs_from(process_.clock)) {
+  if (const WallClockRead read{clock_.wall(), now};
+      options_.reports_wall_clock && read.differs_from(process_.clock)) {
     process_.clock = read;
     driver_->post(read);
   }

@@ -48,6 +48,7 @@ struct SimNodeOptions {
   bool record = false;
   SimWatchdogOptions watchdog;
   bool measures_load{false};
+  bool reports_wall_clock{true};
   std::uint32_t racks = 0;  // the nodes are spread over these; if not 0, rules change in a run
 };
 
@@ -62,7 +63,7 @@ class SimNode {
     std::function<void(SimNode&, const ClusterState&, const Body&)> sending;
   };
 
-  SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimLinks& links, SimDevices& devices,
+  SimNode(SimEnv& env, SimHost& host, SimNetwork& network, LinkProvider& links, SimDevices& devices,
           DispatchObserver& observer, SimNodeOptions options, Hooks hooks);
   SimNode(const SimNode&) = delete;
   SimNode& operator=(const SimNode&) = delete;
@@ -168,7 +169,7 @@ class SimNode {
   SimEnv& env_;
   SimHost& host_;
   SimNetwork& network_;
-  SimLinks& links_;
+  LinkProvider& links_;
   SimNodeOptions options_;
   Hooks hooks_;
   SimStore store_;

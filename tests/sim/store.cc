@@ -84,6 +84,11 @@ void SimStore::power_cut() {
   durable_ = records_.size();
 }
 
+void SimStore::discard() {
+  std::string().swap(snapshot_);
+  cut_acked_tail(records_.size());
+}
+
 void SimStore::wipe() {
   initialised_ = false;
   damaged_ = false;

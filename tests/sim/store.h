@@ -37,7 +37,9 @@ class SimStore final : public Store {
   [[nodiscard]] Status move_aside(std::string_view state) override;
 
   // ---- faults ----
-  void power_cut();                          // keeps a random part of the unsynced tail
+  void power_cut();  // keeps a random part of the unsynced tail
+  // Frees the memory of the content, without disturbing the running daemon. The state is then lost.
+  void discard();
   void wipe();                               // replaces the disk with an empty one
   void corrupt();                            // damages a checksum in the middle of the log
   void cut_acked_tail(std::size_t records);  // loses synced records; load() detects it

@@ -37,9 +37,10 @@ def initialize(cluster, deadline, node_settings="", **declaration):
     cluster.ctl("n1", "apply", "-f", path, timeout=deadline)
 
 
-def write_vms(topology, name, homes, keys="", writable=False):
+def write_vms(topology, name, homes, keys="", writable=False, reserved=()):
     """Writes NAME.yaml for {VM number: preferred node}, with their XML and empty disks.
 
+    A VM may run on a `reserved` node only if it prefers it. It then has n1 as its second choice.
     `keys` is one more line of YAML for each VM. With `writable`, the nodes compare the storage of
     the disks, but never become ready: the test driver names no user for QEMU, without which a
     regular file is not verified. Returns the path of the file.
@@ -56,8 +57,11 @@ def write_vms(topology, name, homes, keys="", writable=False):
             os.symlink("/dev/null", disk)
         with open(f"{folder}/domains/{vm}.xml", "w", encoding="ascii") as file:
             file.write(_domain_xml(vm, number, disk, writable))
-        lines += [f"  {vm}:", f"    domain: domains/{vm}.xml",
-                  f"    placement: {{ prefer: [{home}] }}", f"    {keys}"]
+        placement = f"prefer: [{home}{', n1' if home in reserved else ''}]"
+        if avoided := ", ".join(node for node in reserved if node != home):
+            placement += f", avoid: [{avoided}]"
+        lines += [f"  {vm}:", f"    domain: domains/{vm}.xml", f"    placement: {{ {placement} }}",
+                  f"    {keys}"]
     path = os.path.join(folder, f"{name}.yaml")
     write_file(path, "\n".join(lines) + "\n")
     return path
