@@ -357,6 +357,14 @@ void Checkers::on_devices_changed(const SimHost& host, VmId vm) {
     std::erase_if(env_.world.latest_devices[vm].ejected,
                   [&](const auto& disk) { return disk.second == source; });
   }
+  // A switch back to the logged disk cancels one that the daemon has not seen.
+  if (const DaemonView view = view_of_(host.id); view.known && view.state->vms.contains(vm)) {
+    const Signatures& logged = view.state->vms.at(vm).definition.running;
+    std::erase_if(env_.world.latest_devices[vm].switched, [&](const auto& one) {
+      const DeviceSignature* disk = find_device(logged, one.first);
+      return !one.second.declared && disk != nullptr && disk->source == one.second.source;
+    });
+  }
   const auto run = undisturbed_run();
   const std::uint64_t change = ++env_.world.latest_devices[vm].changes;
   if (!run) return;

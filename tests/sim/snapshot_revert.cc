@@ -1,5 +1,6 @@
 // Simulates `virsh snapshot-revert` on the node that runs the VM (R23, R31), in libvirt and as a
 // fault, and the replication of the list of snapshots.
+#include <algorithm>
 #include <chrono>
 #include <string>
 #include <utility>
@@ -74,7 +75,11 @@ void SimHypervisor::finish_revert(VmId vm, const SimDomain& next, bool fails) {
     env_.trace.log([&] { return name_of(host_.id) + "      revert refused " + name_of(vm); });
     return;
   }
-  if (fails || !env_.mirrors->can_open(host_.id, next.devices)) {
+  // A restore that has begun to write an image has destroyed the snapshots in it.
+  const bool is_lost = std::ranges::any_of(disks_of(next.devices), [this](const auto& disk) {
+    return env_.world.backups.image(disk.second).partial;
+  });
+  if (fails || is_lost || !env_.mirrors->can_open(host_.id, next.devices)) {
     env_.trace.log([&] { return name_of(host_.id) + "      revert failed " + name_of(vm); });
     host_.kept_devices.erase(vm);  // the hook keeps its own file, which is newer
     return;
