@@ -11,8 +11,8 @@
 //   lose-disks  makes every check of a disk fail
 //
 // The satellites share one processor, so each one may wait a minute for its turn. Two measures hide
-// that delay. Their clocks stand still while they wait, and their links acknowledge each frame when
-// it arrives. Times that involve these satellites therefore mean nothing.
+// that delay. Their clocks do not advance while they wait, and their links acknowledge each frame
+// when it arrives. Times that involve these satellites therefore mean nothing.
 #include <fmt/core.h>
 #include <poll.h>
 #include <sched.h>
@@ -101,7 +101,8 @@ class TlsLink final : public SatelliteLinks {
     connection_->renew_allowance();
     return connection_->event();
   }
-  // Tells the relay which frames have arrived, although the daemon may not have processed them.
+  // Reports to the relay which frames have arrived, although the daemon may not have processed
+  // them.
   void acknowledge() {
     if (!connection_ || received_ == 0) return;
     const std::string frame = link::encode_to_relay(link::Poll{received_, polled_at_});

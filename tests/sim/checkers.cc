@@ -395,13 +395,15 @@ void Checkers::on_report(VmId vm, const VmReport& report) {
 }
 
 // Detects daemons that react to each other's entries in an endless loop without any external
-// effect. The limit allows every node to report every VM several times.
+// effect. The limit allows every node to report every VM several times, and to demote every other
+// node as often while the ring is stalled.
 void Checkers::check_flood(NodeId node, Run& run, const ClusterState& state) {
   if (env_.queue.now() - run.counts_since > std::chrono::seconds(10)) {
     run.counts_since = env_.queue.now();
     run.entries = 0;
   }
-  if (++run.entries <= 500 + 10 * state.nodes.size() * state.vms.size()) return;
+  if (++run.entries <= 500 + 10 * state.nodes.size() * (state.vms.size() + state.nodes.size()))
+    return;
   fail("L3", name_of(node) + " has applied " + std::to_string(run.entries) + " entries in 10 s");
 }
 
