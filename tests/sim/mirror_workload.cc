@@ -419,87 +419,104 @@ void MirrorWorkload::withdraw_stalled_move(const SimNode& via, const std::string
   cluster_.send(via.id(), std::move(change));
 }
 
+bool MirrorWorkload::attend_copy(const SimNode& via, const std::string& name, NodeId id) {
+  const ClusterState& state = via.state();
+  const Mirror& mirror = state.mirrors.at(name);
+  const MirrorCopy& copy = mirror.copies.at(id);
+  const SimDrbd& drbd = mirrors_.at(name).drbd;
+  const DrbdEnd& end = drbd.ends.at(id);
+  const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
+  // M8: the copy stays unused if its verification was cancelled.
+  if (copy.is_unproven && mirror.mismatch == 0 && !mirror.verification && !mirror.verify_by) {
+    command_mirror(cluster_, via.id(), MirrorCommandKind::verify, name);
+  }
+  // M8: such a copy is not connected to an intact one. No seed rolls a volume back.
+  if (is_doubted(mirror, id) && copy.stamped && !end.is_connected() && is_sound(drbd, end) &&
+      cluster_.active_nodes().size() >= drbd.ends.size()) {
+    attended_.insert(name);
+    if (is_usable(state, mirror, id)) {
+      command_mirror(cluster_, via.id(), MirrorCommandKind::accept, name, id);
+    }
+  }
+  // M6: after a reboot, nothing shows that this generation has no writes of its own.
+  const bool lacks_evidence = end.split_brain && end.has_disk() &&
+                              end.metadata().uuids.current == end.released_in_earlier_boot;
+  if (lacks_evidence || is_overtaken(drbd, end, peer)) attended_.insert(name);
+  // M8: a copy whose disk has failed unrecorded has old stamps, like one that was rolled back.
+  if (is_doubted(mirror, id) && !is_sound(drbd, end)) attended_.insert(name);
+  // The operator removes a disk again that was put back and is refused.
+  const bool is_unrelated = end.primary && drbd.readable(end) != nullptr && copy.observed &&
+                            copy.observed->failure &&
+                            copy.observed->failure->detail == kUnrelatedData;
+  const bool is_refused =
+      is_unrelated || copy_problem(state, name, id) == notice::mirror_volume_exchanged;
+  if (is_refused && !end.has_disk() && is_sound(drbd, peer) &&
+      mirrors_.at(name).removed.contains(id)) {
+    mirrors_.replace_disk(name, id);
+  }
+  // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
+  if (!end.primary || !end.awaits_data) return false;
+  const bool can_reconnect =
+      is_usable(state, mirror, peer.id) && (end.has_disk() || end.exposed == peer.exposed);
+  if (can_reconnect) return false;
+  cluster_.power_cut(id.value);
+  cluster_.power_back(id.value);
+  return true;
+}
+
+void MirrorWorkload::choose_copy(const SimNode& via, const std::string& name) {
+  const ClusterState& state = via.state();
+  const Mirror& mirror = state.mirrors.at(name);
+  const SimDrbd& drbd = mirrors_.at(name).drbd;
+  for (const auto& [id, copy] : mirror.copies) {
+    const NodeId peer = peer_of(mirror, id);
+    const DrbdEnd& other = drbd.ends.at(peer);
+    if (!is_sound(drbd, drbd.ends.at(id)) || cluster_.active_nodes().size() < drbd.ends.size()) {
+      continue;
+    }
+    // The VM began to run there before it was given this disk. The rejection asks for a stop.
+    const auto restart_guest_of_peer = [&] {
+      if (!is_in_use_on(state, mirror, peer) || other.primary) return;
+      cluster_.send(via.id(), VmCommand{vm_of(state, mirror)->name, VmCommandKind::restart, false});
+    };
+    if (!is_usable(state, mirror, id)) {
+      if (is_usable(state, mirror, peer) || !drbd.ends.at(id).has_disk()) continue;
+      if (is_current(mirror, peer) && !is_current(mirror, id) && is_sound(drbd, other)) continue;
+      // A replica would lose its points, so the operator prefers to put the other disk back.
+      const auto& removed = mirrors_.at(name).removed;
+      if (copy.stale_since && receiving_plan(state, mirror) != nullptr && !other.volume &&
+          removed.contains(peer) && removed.at(peer)) {
+        return mirrors_.replace_disk(name, peer, true);
+      }
+      command_mirror(cluster_, via.id(), MirrorCommandKind::accept, name, id);
+      if (!other.volume) restart_guest_of_peer();
+    } else if (mirror.copies.at(peer).state == CopyState::diverged ||
+               (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
+               (!other.is_connected() && copy_problem(state, name, peer))) {
+      command_mirror(cluster_, via.id(), MirrorCommandKind::resync, name, peer);
+      if (!is_current(mirror, peer)) restart_guest_of_peer();
+    } else if (mirror.mismatch != 0 && (copy.is_unproven || mirror.copies.at(peer).is_unproven)) {
+      // M8: no guest begins to use such a copy until one of the two has been given up.
+      const NodeId idle = is_in_use_on(state, mirror, peer) ? id : peer;
+      command_mirror(cluster_, via.id(), MirrorCommandKind::resync, name, idle);
+    }
+    return;
+  }
+}
+
 void MirrorWorkload::unblock() {
   const SimNode* best = cluster_.authority();
   if (best == nullptr) return;
   const ClusterState& state = best->state();
   for (const auto& [name, plan] : state.sites.plans) gather_copies(*best, plan);
   for (const auto& [name, mirror] : state.mirrors) {
-    const SimDrbd& drbd = mirrors_.at(name).drbd;
     if (mirror.mismatch != 0) attended_.insert(name);
     withdraw_stalled_move(*best, name);
     for (const auto& [id, copy] : mirror.copies) {
-      const DrbdEnd& end = drbd.ends.at(id);
-      const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
-      // M8: the copy stays unused if its verification was cancelled.
-      if (copy.is_unproven && mirror.mismatch == 0 && !mirror.verification && !mirror.verify_by) {
-        command_mirror(cluster_, best->id(), MirrorCommandKind::verify, name);
-      }
-      // M8: such a copy is not connected to an intact one. No seed rolls a volume back.
-      if (is_doubted(mirror, id) && copy.stamped && !end.is_connected() && is_sound(drbd, end) &&
-          cluster_.active_nodes().size() >= drbd.ends.size()) {
-        attended_.insert(name);
-        if (is_usable(state, mirror, id)) {
-          command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
-        }
-      }
-      // M6: after a reboot, nothing shows that this generation has no writes of its own.
-      const bool lacks_evidence = end.split_brain && end.has_disk() &&
-                                  end.metadata().uuids.current == end.released_in_earlier_boot;
-      if (lacks_evidence || is_overtaken(drbd, end, peer)) attended_.insert(name);
-      // M8: a copy whose disk has failed unrecorded has old stamps, like one that was rolled back.
-      if (is_doubted(mirror, id) && !is_sound(drbd, end)) attended_.insert(name);
-      // The operator removes a disk again that was put back and is refused.
-      const bool is_unrelated = end.primary && drbd.readable(end) != nullptr && copy.observed &&
-                                copy.observed->failure &&
-                                copy.observed->failure->detail == kUnrelatedData;
-      const bool is_refused =
-          is_unrelated || copy_problem(state, name, id) == notice::mirror_volume_exchanged;
-      if (is_refused && !end.has_disk() && is_sound(drbd, peer) &&
-          mirrors_.at(name).removed.contains(id)) {
-        mirrors_.replace_disk(name, id);
-      }
-      // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
-      if (!end.primary || !end.awaits_data) continue;
-      const bool can_reconnect =
-          is_usable(state, mirror, peer.id) && (end.has_disk() || end.exposed == peer.exposed);
-      if (can_reconnect) continue;
-      cluster_.power_cut(id.value);
-      return cluster_.power_back(id.value);
+      if (attend_copy(*best, name, id)) return;
     }
-    if (!attended_.contains(name) && state.untrusted_since == ClusterTime{}) continue;
-    for (const auto& [id, copy] : mirror.copies) {
-      const NodeId peer = peer_of(mirror, id);
-      const DrbdEnd& other = drbd.ends.at(peer);
-      if (!is_sound(drbd, drbd.ends.at(id)) || cluster_.active_nodes().size() < drbd.ends.size()) {
-        continue;
-      }
-      if (!is_usable(state, mirror, id)) {
-        if (is_usable(state, mirror, peer) || !drbd.ends.at(id).has_disk()) continue;
-        if (is_current(mirror, peer) && !is_current(mirror, id) && is_sound(drbd, other)) continue;
-        // A replica would lose its points, so the operator prefers to put the other disk back.
-        const auto& removed = mirrors_.at(name).removed;
-        if (copy.stale_since && receiving_plan(state, mirror) != nullptr && !other.volume &&
-            removed.contains(peer) && removed.at(peer)) {
-          mirrors_.replace_disk(name, peer, true);
-          break;
-        }
-        command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
-      } else if (mirror.copies.at(peer).state == CopyState::diverged ||
-                 (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
-                 (!other.is_connected() && copy_problem(state, name, peer))) {
-        command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
-        // The VM began to run there before it was given this disk. The rejection asks for a stop.
-        if (is_in_use_on(state, mirror, peer) && !other.primary && !is_current(mirror, peer)) {
-          const std::string& vm = vm_of(state, mirror)->name;
-          cluster_.send(best->id(), VmCommand{vm, VmCommandKind::restart, false});
-        }
-      } else if (mirror.mismatch != 0 && (copy.is_unproven || mirror.copies.at(peer).is_unproven)) {
-        // M8: no guest begins to use such a copy until one of the two has been given up.
-        const NodeId idle = is_in_use_on(state, mirror, peer) ? id : peer;
-        command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, idle);
-      }
-      break;
+    if (attended_.contains(name) || state.untrusted_since != ClusterTime{}) {
+      choose_copy(*best, name);
     }
   }
 }

@@ -39,6 +39,11 @@ class MirrorWorkload final : public Actor {
  private:
   void gather_copies(const SimNode& via, const PlanState& plan);
   void withdraw_stalled_move(const SimNode& via, const std::string& name);
+  // Repairs one copy, or notes that the mirror needs a choice. Returns whether it has reset the
+  // copy's host, which may have invalidated `via`.
+  bool attend_copy(const SimNode& via, const std::string& name, NodeId id);
+  // Accepts one copy of the mirror, or discards one.
+  void choose_copy(const SimNode& via, const std::string& name);
   void check_verification();
   void end_periodic_verification();
   // A declared copy, chosen at random.
