@@ -153,8 +153,10 @@ struct DissolvedPlan {
   std::string site;
   bool home = false;
   PlanGeneration generation;
+  Confirmations confirmations{};  // without them, an older one at the other site would prevail (D9)
 
-  CLUSTERD_FIELDS(s.site, s.home, s.generation);
+  CLUSTERD_FIELDS(s.site, s.home, s.generation, s.confirmations);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 3 : 4; }
   friend bool operator==(const DissolvedPlan&, const DissolvedPlan&) = default;
 };
 

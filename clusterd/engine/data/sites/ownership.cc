@@ -160,6 +160,7 @@ SiteView own_view(const ClusterState& state, const std::string& site) {
     PlanView& owned = view.plans[name];
     owned.home = owned.withdrawn = plan.home;
     owned.generation = plan.generation;
+    owned.confirmations = plan.confirmations;
     owned.cleared = true;
   }
   for (const auto& [name, plan] : state.sites.plans) {

@@ -16,6 +16,9 @@
 namespace clusterd {
 namespace {
 
+// The feature level from which two rules in this file differ from those of release 0.1.0.
+constexpr std::uint32_t kCorrectedLevel = 3;
+
 std::set<VmId> declared_members(const Configuration& config, const std::string& name) {
   std::set<VmId> members;
   const auto plan = config.recovery_plans.find(name);
@@ -83,9 +86,8 @@ void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
     state.partial_disks.merge(exclusive_disks(domain->devices));
   }
   // The snapshots of a replica are unusable, because the other site has written to its disks.
-  constexpr std::uint32_t kLineageLevel = 3;
   const bool is_own = member.disks == DiskRole::live || member.disks == DiskRole::diverged;
-  if (!is_own && state.feature_level >= kLineageLevel) ++vm.disks.lineage;
+  if (!is_own && state.feature_level >= kCorrectedLevel) ++vm.disks.lineage;
   vm.restraints.plan = PlanGate::open;
   vm.disks.tracking_ended = true;
 }
@@ -146,6 +148,7 @@ void add_declared_members(ClusterState& state) {
       if (former != state.sites.dissolved.end() && former->second.site == plan.site &&
           former->second.home == plan.home) {
         plan.generation = former->second.generation;
+        plan.confirmations = former->second.confirmations;
         plan.shared = true;
       }
     }
@@ -178,6 +181,7 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
     auto& known = state.sites.dissolved;
     if (known.size() == kMaxRecoveryPlans) known.erase(known.begin());
     known[name] = {plan.site, plan.home, plan.generation};
+    if (state.feature_level >= kCorrectedLevel) known[name].confirmations = plan.confirmations;
   }
   if (!plan.receiving_node) state.sites.plans.erase(std::string(name));
 }

@@ -2,6 +2,7 @@
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/engine/data/sites/plan_members.h"
+#include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/removals.h"
@@ -365,6 +366,30 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: declaring a dissolved plan again cle
   north.state().sites.credentials = credentials;
   exchange();
   CHECK_FALSE(south.may_start_web());
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a dissolved plan keeps its confirmations (D9)") {
+  north.state().feature_level = kFeatureLevel;
+  fail_over();
+  north.power_cycle();
+  exchange();
+  // The home site takes the plan back by a confirmation, and writes, while the other one is off.
+  south.power_cycle();
+  north.lose_contact();
+  PlanState& plan = north.plan();
+  note_confirmation(north.state(), plan, peer_view(north.state(), "shop"));
+  plan.generation = next_own_generation(plan, south.plan().generation);
+  const auto credentials = north.state().sites.credentials;
+  const RecoveryPlan declared = north.state().config.recovery_plans.at("shop");
+  dissolve(north);
+  north.state().config.recovery_plans["shop"] = declared;
+  north.vm_state("web").last_host.reset();  // as after a deletion, so that north is not cleared
+  update_plans(north.state());
+  REQUIRE_FALSE(north.plan().cleared);
+  north.state().sites.credentials = credentials;
+  exchange();
+  CHECK_FALSE(south.may_start_web());
+  CHECK(north.plan().is_owner());
 }
 
 }  // namespace plan_ownership_test
