@@ -149,6 +149,10 @@ clusterd_layer(block resource-agents/block RECURSIVE
 # Only helper programs link libnbd.
 clusterd_layer(block_nbd resource-agents/block/nbd HOT DEPENDS base LIBS PkgConfig::nbd)
 
+# Only the daemon links this layer, so it can be removed if QEMU drops COLO.
+clusterd_layer(agent_colo resource-agents/colo DEPENDS ${edge} domain os agent_libvirt block
+  LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
+
 # The daemon and clusterctl use only the protocol, and so link neither libnbd nor libfuse.
 clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model os os_helper
   LIBS nlohmann_json::nlohmann_json)
@@ -217,7 +221,7 @@ clusterd_layer(daemon clusterd/daemon
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           adapters_console adapters_credentials adapters_satellites agent_backup agent_site
-          site_link
+          site_link agent_colo
           agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)

@@ -286,6 +286,15 @@ static void describe(JsonObject& out, const MigrationProgressReport& progress) {
   out("remaining", progress.remaining, "Bytes of memory that remain to be copied.");
 }
 
+static void describe(JsonObject& out, const FaultToleranceReport& pair) {
+  out("state", pair.state);
+  out("secondary", or_null(pair.secondary), "The node of the secondary.");
+  out("reason", pair.reason);
+  out("checkpoints_per_minute", pair.checkpoints_per_minute, "Null unless the VM is protected.");
+  out("paused_percent", pair.paused_percent,
+      "The share of the time for which checkpoints pause the guest. Null unless it is protected.");
+}
+
 static void describe(JsonObject& out, const VmReport& vm) {
   out.component("Vm");
   out("name", vm.name);
@@ -321,6 +330,8 @@ static void describe(JsonObject& out, const VmReport& vm) {
   out("disks", vm.disks);
   out("migration_progress", vm.migration_progress,
       "Null unless a live migration has reported progress.");
+  out("fault_tolerance", vm.fault_tolerance,
+      "Null unless the VM is declared or still runs as fault tolerant.");
 }
 
 // The status.

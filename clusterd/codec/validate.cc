@@ -154,6 +154,13 @@ class Validator {
     at_most(f.stray_definitions.size(), kUndeclaredLimit, "stray_definitions");
     at_most(f.firmware_keys.size(), kFirmwareKeyLimit, "firmware_keys");
   }
+  void rules(const ReportPair& r) { text(r.problem, limits::kDetail); }
+  void rules(const SecondaryEndpoint& e) { at_most(e.key.size(), limits::kName, "key"); }
+  void rules(const PairMeasurement& m) {
+    at_most(m.copied, m.total, "copied");
+    at_most(m.paused_permille, 1000, "paused_permille");
+  }
+  void rules(const FaultTolerance& f) { not_empty(f.secondary && !f.run, "run"); }
   void rules(const FirmwareFile& f) { text(f.path, limits::kDetail); }
   void rules(const ReportFirmware& r) { text(r.problem, limits::kDetail); }
   // This runs before the generic checks of the fields, whose notices do not name the key.

@@ -15,6 +15,7 @@
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/wall_clock.h"
+#include "resource-agents/colo/colo_driver.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::node_daemon {
@@ -122,6 +123,7 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
     bitmaps_->on_io_error(vm);
   };
   options.change_carrier = bitmaps_;
+  options.pairs = colo::make_driver({options.uri, options.run_dir, options.log});
   options.called = [this](const char* function) { metrics_.count_libvirt_call(function); };
   options.returned = [this](const char* function, double seconds, bool failed) {
     metrics_.observe(metrics::Timed::libvirt_call, function, seconds);

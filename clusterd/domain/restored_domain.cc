@@ -16,11 +16,6 @@
 namespace clusterd::domain {
 namespace {
 
-void put_attribute(pugi::xml_node element, const char* name, const std::string& value) {
-  if (!element.attribute(name)) element.append_attribute(name);
-  element.attribute(name).set_value(value.c_str());
-}
-
 void remove_all(pugi::xml_node element, const char* name) {
   while (element.remove_child(name)) {
   }

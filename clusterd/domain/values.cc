@@ -83,4 +83,9 @@ std::vector<std::string> default_ports(const std::string& protocol) {
   return found == kPorts.end() ? std::vector<std::string>{} : found->second;
 }
 
+void put_attribute(pugi::xml_node element, const char* name, const std::string& value) {
+  if (!element.attribute(name)) element.append_attribute(name);
+  element.attribute(name).set_value(value.c_str());
+}
+
 }  // namespace clusterd::domain

@@ -33,4 +33,7 @@ namespace clusterd::domain {
 // Returns the TCP ports of a network disk whose <host> has none; empty for an unknown protocol.
 [[nodiscard]] std::vector<std::string> default_ports(const std::string& protocol);
 
+// Sets the attribute, and adds it if it is missing. Does nothing for a null element.
+void put_attribute(pugi::xml_node element, const char* name, const std::string& value);
+
 }  // namespace clusterd::domain

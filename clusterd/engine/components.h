@@ -33,6 +33,7 @@
 #include "clusterd/engine/log/view_protocol.h"
 #include "clusterd/engine/placement/balance/load_monitor.h"
 #include "clusterd/engine/placement/migration/migration_handler.h"
+#include "clusterd/engine/placement/secondaries/pair_executor.h"
 #include "clusterd/engine/vm/conditions/condition_monitor.h"
 #include "clusterd/engine/vm/disks/disk_monitor.h"
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
@@ -98,6 +99,7 @@ struct Components {
   PoolMonitor pools;
   SatelliteMonitor satellites;  // only on a voter
   Follower follower;            // only on a satellite
+  PairExecutor pairs{domains};
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -109,7 +111,8 @@ struct Components {
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
-                  s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower);
+                  s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower,
+                  s.pairs);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

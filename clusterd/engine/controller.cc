@@ -136,6 +136,7 @@ class Controller::Impl final : public StepContext, public Components {
     vms.resolve_unknown(*this);
     blocked_libvirt.reconcile(*this);
     migrations.cancel_without_quorum(*this);
+    pairs.reconcile(*this);
     resources.reconcile(*this);
     mirrors.reconcile(*this);
     volumes.reconcile(*this, cleanup.is_active());
@@ -271,6 +272,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const RenewerReported& event) {
     if (watchdog.on(event)) quiet = false;
   }
+  void on(const ReportPair& event) { pairs.on(*this, event); }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
   void on(const PeersSilent& event) { precheck.on(*this, event); }
   void on(const SatellitesListed& event) { satellites.on(event); }

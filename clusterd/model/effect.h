@@ -48,7 +48,7 @@ struct EffectTypes {
       RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
-      CancelVolumeJob, CheckPool, ProbeSatellites>;
+      CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -18,9 +18,9 @@
 namespace clusterd {
 
 // Level 2 added HealthPolicy::memory_dump. Level 3 added satellites, packed sets of nodes,
-// FenceDevice::dedicated_port and DissolvedPlan::confirmations. It also corrects three rules: a
-// replica that leaves its plan gets a new lineage, the mirrors of a replica stay in use, and a
-// declined fence is no query of the device.
+// fault-tolerant VMs, FenceDevice::dedicated_port and DissolvedPlan::confirmations. It also
+// corrects three rules: a replica that leaves its plan gets a new lineage, the mirrors of a replica
+// stay in use, and a declined fence is no query of the device.
 inline constexpr std::uint32_t kFeatureLevel = 3;
 
 }  // namespace clusterd

@@ -56,9 +56,10 @@ enum class EventKind : std::uint8_t {
   restore_failed,
   site,
   condition,
+  fault_tolerance,
 };
 constexpr EventKind enum_last(EventKind) {
-  return EventKind::condition;
+  return EventKind::fault_tolerance;
 }
 
 struct HistoryEvent {

@@ -122,6 +122,20 @@ auto vms(const DedupKey& by_type) {
   };
 }
 
+auto secondaries() {
+  const auto intent = [](VmId vm) { return row(only_voters, awaited, of_vm(vm_intent, vm), kAny); };
+  return overloaded{
+      [intent](const AddSecondary& b) { return intent(b.vm); },
+      [intent](const VoidSecondary& b) { return intent(b.vm); },
+      [intent](const TakeOver& b) { return intent(b.vm); },
+      [](const ReportPair& b) {
+        // A failure must not wait behind a report of progress, because the guest waits for it.
+        const bool failed = b.status == PairStatus::failed;
+        return row(only_voters, failed ? awaited : logged, {pair_report, failed, b.vm}, b.vm);
+      },
+  };
+}
+
 auto backups() {
   return overloaded{
       [](const StartBackupJob& b) {
@@ -244,9 +258,10 @@ auto commands() {
 MessageProperties properties_of(const Body& body) {
   using namespace message_rows;
   const DedupKey by_type{DedupScope::message_type, body.index()};
-  return std::visit(overloaded{group(by_type), satellites(by_type), vms(by_type), backups(),
-                               volumes(), sites(by_type), fencing(by_type), tasks(), commands()},
-                    body);
+  return std::visit(
+      overloaded{group(by_type), satellites(by_type), vms(by_type), secondaries(), backups(),
+                 volumes(), sites(by_type), fencing(by_type), tasks(), commands()},
+      body);
 }
 
 }  // namespace clusterd

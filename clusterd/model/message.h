@@ -29,6 +29,7 @@
 #include "clusterd/model/task.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disks.h"
+#include "clusterd/model/vm/fault_tolerance.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/health.h"
@@ -60,7 +61,8 @@ struct BodyTypes {
       ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
-      AttachSatellite, DetachSatellite, ReportSatellites>;
+      AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
+      ReportPair>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;
@@ -134,9 +136,10 @@ enum class DedupScope : std::uint8_t {
   pool_report,
   attachment,
   detachment,
+  pair_report,
 };
 constexpr DedupScope enum_last(DedupScope) {
-  return DedupScope::detachment;
+  return DedupScope::pair_report;
 }
 
 // A daemon does not send a message while another one with an equal key is in flight.

@@ -71,6 +71,11 @@ constexpr Rule kRules[] = {
     // The target of a migration is not discarded, and DRBD grows only a mirror that is at rest.
     {kMovers, any_of({resync}), rejected},
     {any_of({resync, verify}), any_of({reconfigure}), waits},
+    // A secondary has the devices and the disk content of its primary, and receives it only when it
+    // is synchronized (F5).
+    {any_of({protect}), kWriters | kSnapshots | any_of({backup, migration}), rejected},
+    {any_of({protect}), any_of({reconfigure}), waits},
+    {any_of({reconfigure, migration}), any_of({protect}), waits},
     // A volume has one job (V13).
     {kVolumeJobs, kVolumeJobs, rejected},
 };

@@ -31,7 +31,8 @@ struct TaskId {
 };
 
 // `merge` is a further attempt to complete an instant restore. `takeover` is the other site's half
-// of a switchover. `start`, `stop` and `restart` only follow a command. The names are stable.
+// of a switchover. `start`, `stop` and `restart` only follow a command. `protect` synchronizes the
+// secondary of a fault-tolerant VM. The names are stable.
 enum class TaskKind : std::uint8_t {
   backup,
   restore,
@@ -62,13 +63,14 @@ enum class TaskKind : std::uint8_t {
   snapshot,
   delete_snapshot,
   revert,
+  protect,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::revert>(
+  return schema::values_up_to<TaskKind::protect>(
       "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
       "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
       "migration", "drain", "reconfigure", "start", "stop", "restart", "resync", "verify",
-      "create_volume", "delete_volume", "snapshot", "delete_snapshot", "revert");
+      "create_volume", "delete_volume", "snapshot", "delete_snapshot", "revert", "protect");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.

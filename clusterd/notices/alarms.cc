@@ -177,6 +177,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_vm_health_unknown", warning, "VmHealthUnknown", "Find the cause",
      "clusterctl explain vm {vm}"},
     {"alarm_vm_rebooting", warning, "VmFlapping", "Find the cause", "clusterctl history --vm {vm}"},
+    {"alarm_vm_not_fault_tolerant", warning, "VmNotFaultTolerant", "Find the cause",
+     "clusterctl history --vm {vm}"},
     {"alarm_vm_drift", warning, "VmDrift", "Compare the VM with its declaration",
      "clusterctl vm diff {vm}"},
     {"alarm_vm_device_missing", warning, "VmDrift", "To get the devices back",

@@ -45,6 +45,7 @@ struct Registration {
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/disks.h"
 #include "clusterd/notices/drill.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/health.h"

@@ -30,6 +30,7 @@ CLUSTERD_NOTICE(removal_guarantee, (vm),
                 "the guaranteed capacity of {vm}, which becomes preemptible");
 CLUSTERD_NOTICE(removal_health_check, (vm, check), "the health check {check} of {vm}");
 CLUSTERD_NOTICE(removal_health_action, (vm), "the recovery of {vm} after a failed health check");
+CLUSTERD_NOTICE(removal_fault_tolerance, (vm), "the fault tolerance of {vm}");
 CLUSTERD_NOTICE(removal_backups, (vm, repository), "the backups of {vm} to {repository}");
 CLUSTERD_NOTICE(removal_schedule, (object, key), "the schedule `{key}` of {object}");
 CLUSTERD_NOTICE(removal_points, (object, key), "points of {object} that `{key}` keeps at present");

@@ -7,6 +7,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/placement/migration.h"
+#include "clusterd/model/vm/fault_tolerance.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/inventory.h"
@@ -18,7 +19,7 @@ namespace clusterd {
 using HypervisorEvent =
     std::variant<VmOperationEnded, DomainQueried, DomainsListed, DomainChanged,
                  HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress, FirmwareCaptured,
-                 FirmwareChanged, FirmwareKeysChanged, ReconfigurationEnded>;
+                 FirmwareChanged, FirmwareKeysChanged, ReconfigurationEnded, ReportPair>;
 
 // How long a stop waits for the diagnostics of its guest, not counting a memory dump. Diagnostics
 // that take longer are omitted.
@@ -52,6 +53,9 @@ class Hypervisor {
   virtual void migrate(const DispatchMigration& request) = 0;
   virtual void cancel(const CancelMigration& request) = 0;
   virtual void finish_migration(const FinishMigration& request) = 0;
+  // These two post ReportPair.
+  virtual void start_secondary(const StartSecondary& request) = 0;
+  virtual void control_primary(const ControlPrimary& request) = 0;
   // After this returns, the libvirt hook accepts the incoming migration. After an error, the hook
   // rejects it.
   [[nodiscard]] virtual Status admit(const AdmitMigration& request) = 0;

@@ -36,6 +36,7 @@ struct MetricsSnapshot {
     std::optional<Duration> measured_failover;
     std::optional<StartError> start_blocked{};  // the error that prevents its start
     std::optional<FirmwareStatus> firmware{};
+    std::optional<FaultToleranceReport> fault_tolerance{};
   };
   struct Device {  // a fence device
     std::string node;

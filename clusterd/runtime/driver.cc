@@ -374,6 +374,12 @@ void Driver::execute(const CancelMigration& effect) {
 void Driver::execute(const FinishMigration& effect) {
   ports_.hypervisor.finish_migration(effect);
 }
+void Driver::execute(const StartSecondary& effect) {
+  ports_.hypervisor.start_secondary(effect);
+}
+void Driver::execute(const ControlPrimary& effect) {
+  ports_.hypervisor.control_primary(effect);
+}
 
 void Driver::execute(const AdmitMigration& effect) {
   if (const Status status = ports_.hypervisor.admit(effect); !status) {

@@ -224,6 +224,8 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const CancelMigration& effect);
   void execute(const AdmitMigration& effect);
   void execute(const FinishMigration& effect);
+  void execute(const StartSecondary& effect);
+  void execute(const ControlPrimary& effect);
   void execute(const RenewWatchdog& effect);
   void execute(const CloseWatchdog& effect);
   void execute(const ConfigureHeartbeat& effect);

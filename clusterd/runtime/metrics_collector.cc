@@ -34,6 +34,7 @@ MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
   MetricsSnapshot::Vm gauges{
       vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime, blocked};
   if (vm.firmware) gauges.firmware = vm.firmware->state;
+  gauges.fault_tolerance = vm.fault_tolerance;
   return gauges;
 }
 

@@ -36,6 +36,7 @@ bool is_notifiable(EventKind kind) {
     case EventKind::restore_failed:
     case EventKind::site:
     case EventKind::condition:
+    case EventKind::fault_tolerance:
       return true;
     case EventKind::cluster_created:
     case EventKind::view_installed:

@@ -213,6 +213,11 @@ void sanitize(Event& event) {
           [](ReconfigurationEnded& e) {
             for (auto& [key, failure] : e.failures) sanitize(failure.detail);
           },
+          [](ReportPair& e) {
+            sanitize(e.problem);
+            e.measured.copied = std::min(e.measured.copied, e.measured.total);
+            e.measured.paused_permille = std::min(e.measured.paused_permille, 1000U);
+          },
           [](HypervisorConnection& e) { sanitize(e.problem); },
           [](PowerOperationEnded& e) { sanitize(e.detail); },
           [](ClientRequest& e) { sanitize(e.user); },

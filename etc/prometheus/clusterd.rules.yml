@@ -407,6 +407,13 @@ groups:
           summary: "A health check of VM {{ $labels.vm }} cannot run"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmhealthunknown
 
+      - alert: ClusterdVmNotFaultTolerant
+        expr: clusterd:alarm{runbook="VmNotFaultTolerant"}
+        for: 5m
+        annotations:
+          summary: "The fault-tolerant VM {{ $labels.vm }} has no synchronized secondary"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdvmnotfaulttolerant
+
       - alert: ClusterdVmFlapping
         expr: clusterd:alarm{runbook="VmFlapping"}
         annotations:

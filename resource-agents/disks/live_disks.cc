@@ -3,6 +3,7 @@
 #include <pugixml.hpp>
 
 #include "clusterd/domain/device.h"
+#include "clusterd/domain/pair_domain.h"
 #include "clusterd/model/vm/disks.h"
 
 namespace clusterd::disks {
@@ -33,6 +34,7 @@ std::string virtio_device_of(const pugi::xml_node& disk) {
 std::vector<LiveDisk> read_live_disks(std::string_view xml) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size())) return {};
+  domain::show_declared_disks(document.child("domain"));
   std::vector<LiveDisk> found;
   for (const pugi::xml_node& element : document.child("domain").child("devices").children("disk")) {
     const auto device = domain::read_device(element);

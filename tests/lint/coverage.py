@@ -24,7 +24,7 @@ TABLE_TESTS = ("advice.cc", "alarm_table.cc")
 def rows(text):
     """Yields the cells of each table row that begins with a key, such as A.basics.1 or R8.2."""
     for line in text.splitlines():
-        if re.match(r"\| ([AB]\.[a-z]+\.\d+|[DJMPRV]\d+(\.\d+)?) \|", line):
+        if re.match(r"\| ([AB]\.[a-z]+\.\d+|[DFJMPRV]\d+(\.\d+)?) \|", line):
             yield [cell.strip() for cell in line.strip()[1:-1].split("|")]
 
 

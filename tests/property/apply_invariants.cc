@@ -613,8 +613,9 @@ std::vector<std::size_t> rare_kinds(Tally& tally) {
     if (kind == Body(ShareReplication{}).index() || kind == Body(ShareLoad{}).index()) continue;
     if (kind == Body(ShareGuests{}).index()) continue;
     if (kind == Body(AmendHello{}).index()) continue;
-    // RandomCluster has only voters. The seeds with satellites apply these entries.
-    if (kind >= Body(AddSatellites{}).index() && kind <= Body(ReportSatellites{}).index()) continue;
+    // RandomCluster has no satellites and no secondaries. The simulator's seeds apply these
+    // entries.
+    if (kind >= Body(AddSatellites{}).index() && kind <= Body(ReportPair{}).index()) continue;
     if (tally.accepted[kind] < 10) rare.push_back(kind);
   }
   return rare;

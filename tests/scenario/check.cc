@@ -47,6 +47,16 @@ std::string check_notice(const Pattern& pattern, const std::optional<Notice>& no
   return check_notices(pattern, notice ? std::vector{*notice} : std::vector<Notice>{});
 }
 
+// vm1 fault-tolerance STATE [PATTERN]
+std::string check_pair(const std::optional<FaultToleranceReport>& pair, const Words& condition) {
+  const auto wanted = value_of<FaultToleranceState>(word(condition, 2));
+  const Pattern pattern(condition, 3);
+  if (!pair) return "it is not fault tolerant";
+  if (pair->state == wanted)
+    return condition.size() == 3 ? "" : check_notice(pattern, pair->reason);
+  return fmt::format("it is {}: {}", yaml_value(pair->state), render(pair->reason));
+}
+
 // NAME state STATE | NAME reason PATTERN | NAME health HEALTH | NAME has-address
 template <class Report>
 std::string check_report(const std::vector<Report>& reports, const Words& condition) {
@@ -56,6 +66,7 @@ std::string check_report(const std::vector<Report>& reports, const Words& condit
   if (condition[1] == "reason") return check_notice(pattern, report->reason);
   if constexpr (std::same_as<Report, VmReport>) {
     if (condition[1] == "health") return check_name(report->health, word(condition, 2));
+    if (condition[1] == "fault-tolerance") return check_pair(report->fault_tolerance, condition);
     if (condition[1] == "has-address") return report->addresses.empty() ? "it has none" : "";
   }
   const std::string instead = check_name(report->state, word(condition, 2));
@@ -226,7 +237,8 @@ StatusReport Player::status() const {
   throw Failure("no daemon responds");
 }
 
-// vm1 on n4 | with vm2 | nowhere | held by n1 | state unknown | reason PATTERN | health suspect
+// vm1 on n4 | with vm2 | nowhere | held by n1 | state unknown | reason PATTERN | health suspect |
+// secondary n2 | takeovers 1 | held-output | fault-tolerance protected
 std::string Player::check_vm(const Words& condition) const {
   const std::uint32_t vm = vm_number(condition[0]);
   const std::string& what = word(condition, 1);
@@ -237,6 +249,26 @@ std::string Player::check_vm(const Words& condition) const {
     }
     const std::string wanted = what == "on" ? word(condition, 2) : "";
     return where == wanted ? "" : "it is " + (where.empty() ? "nowhere" : "on " + where);
+  }
+  if (what == "secondary") {
+    std::string where;
+    for (const auto& [id, host] : cluster().env().world.hosts()) {
+      const auto copy = host.incoming.find(sim::vm_id(vm));
+      if (copy == host.incoming.end() || !copy->second.is_secondary) continue;
+      where += (where.empty() ? "" : ",") + sim::name_of(id);
+    }
+    if (where.empty()) where = "none";
+    return where == word(condition, 2) ? "" : "its secondaries are: " + where;
+  }
+  if (what == "takeovers") {
+    const std::uint64_t count = cluster().env().world.takeovers[sim::vm_id(vm)];
+    return count == number(word(condition, 2)) ? "" : fmt::format("there were {}", count);
+  }
+  if (what == "held-output") {
+    for (const NodeId id : cluster().active_on(vm)) {
+      if (cluster().env().world.host(id).domains.at(sim::vm_id(vm)).link) return "";
+    }
+    return "it runs alone";
   }
   if (what == "with") {
     const auto nodes = cluster().active_on(vm);
@@ -252,7 +284,8 @@ std::string Player::check_vm(const Words& condition) const {
     }
     return held == word(condition, 3) ? "" : "it is held by '" + held + "'";
   }
-  if (what == "state" || what == "reason" || what == "health" || what == "has-address") {
+  if (what == "state" || what == "reason" || what == "health" || what == "has-address" ||
+      what == "fault-tolerance") {
     return check_report(status().vms, condition);
   }
   throw Failure("expected on, with, nowhere, held by, state, reason or health, not '{}'", what);

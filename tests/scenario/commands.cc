@@ -461,6 +461,11 @@ void Player::add_migration_faults() {
       source.report_progress(vm, percent);
     });
   };
+  // crash-secondary vm1 n2
+  commands_["crash-secondary"] = [this](const Words& w) {
+    if (node(word(w, 2)).hypervisor().crash_secondary(sim::vm_id(vm_number(w[1])))) return;
+    throw Failure("{} has no secondary of {}", w[2], w[1]);
+  };
   commands_["lose-migration-confirmations"] = [this](const Words&) {
     cluster().env().faults.finish_lost = 1000;
   };

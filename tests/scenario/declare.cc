@@ -125,6 +125,8 @@ const VmSetters& vm_setters() {
        [](auto& vm, auto& v) { vm.policy.priority = static_cast<std::uint32_t>(number(v)); }},
       {"memory", [](auto& vm, auto& v) { vm.policy.memory = gibibytes(v); }},
       {"preemptible", [](auto& vm, auto& v) { vm.policy.preemptible = either(v, "yes", "no"); }},
+      {"fault_tolerant",
+       [](auto& vm, auto& v) { vm.policy.fault_tolerant = either(v, "yes", "no"); }},
       {"start_after", [](auto& vm, auto& v) { vm.policy.start_after = name_set(v); }},
       {"failback",
        [](auto& vm, auto& v) {
@@ -218,6 +220,10 @@ const FactSetters& fact_setters() {
          facts.watchdog = {true, v == "1", false};
        }},
       {"libvirt", [](auto& facts, auto& v) { facts.no_hypervisor = either(v, "no", "yes"); }},
+      {"qemu",
+       [](auto& facts, auto& v) {
+         facts.qemu_version = kFaultTolerantQemu - (either(v, "old", "new") ? 1 : 0);
+       }},
       {"cpu_models", [](auto& facts, auto& v) { facts.cpu_models = name_set(v); }},
   };
   return kSetters;

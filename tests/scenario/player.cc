@@ -143,6 +143,7 @@ void Player::mark() {
 // delivered the next message of this type. The command must not advance time.
 void Player::when(const Words& words) {
   static const std::map<std::string, std::size_t> kKinds = {
+      {"AddSecondary", body_index<AddSecondary>()},
       {"AdmitVm", body_index<AdmitVm>()},
       {"ChangeConfiguration", body_index<ChangeConfiguration>()},
       {"CommitView", body_index<CommitView>()},
@@ -152,6 +153,7 @@ void Player::when(const Words& words) {
       {"OperatePower", body_index<OperatePower>()},
       {"PowerOperationResult", body_index<PowerOperationResult>()},
       {"ReportMirror", body_index<ReportMirror>()},
+      {"ReportPair", body_index<ReportPair>()},
       {"ReportWatchdog", body_index<ReportWatchdog>()},
       {"Snapshot", body_index<Snapshot>()},
       {"SnapshotBarrier", body_index<SnapshotBarrier>()},
@@ -160,6 +162,7 @@ void Player::when(const Words& words) {
       {"StartVm", body_index<StartVm>()},
       {"StopVm", body_index<StopVm>()},
       {"Synced", body_index<Synced>()},
+      {"TakeOver", body_index<TakeOver>()},
       {"VmCommandEntry", body_index<VmCommandEntry>()},
       {"VmOperationResult", body_index<VmOperationResult>()}};
   const auto kind = kKinds.find(word(words, 1));

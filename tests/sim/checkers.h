@@ -111,6 +111,10 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void on_migrate(const SimHost& host, const DispatchMigration& request) override;
   void on_migrate_finish(const SimHost& host, const FinishMigration& request) override;
   void on_stale_copy(const SimHost& host, VmId vm) override;
+  // F1 to F3, and S3 and S4 for a secondary. Defined in pairs.cc.
+  void on_start_secondary(const SimHost& host, const StartSecondary& request) override;
+  void on_disconnect(const SimHost& host, VmId vm, const SimPairLink& link) override;
+  void on_takeover(const SimHost& host, VmId vm, const IncomingMigration& secondary) override;
   void on_power_request(const SimHost& host, const DispatchPower& request) override;
   // R34: only the Ceph client of a QEMU process that has ended is blocklisted.
   void on_live_client_blocklisted(const SimHost& host, VmId vm) override;

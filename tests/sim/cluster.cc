@@ -17,6 +17,7 @@
 #include "clusterd/runtime/read_requests.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/mirrors.h"
+#include "tests/sim/pair_workload.h"
 #include "tests/sim/tasks.h"
 
 namespace clusterd::sim {
@@ -630,6 +631,10 @@ std::string SimCluster::unsettled() const {
     const bool unwanted = !vm.tombstone && required_state(vm) == DesiredState::stopped;
     if (unwanted && copies != 0) return name_of(id) + " runs";
     if (copies != vm.holders.size()) return name_of(id) + " is not active on exactly its holders";
+    if (std::string problem = pair_problem(env_.world, state, id, best->cluster_time());
+        !problem.empty()) {
+      return name_of(id) + problem;
+    }
     if (wanted) {
       if (std::string problem = guest_problem(state, id, vm); !problem.empty()) return problem;
     }

@@ -42,6 +42,13 @@ const char* label(Cause value) {
                                "node rebooted", "placement rule", "making room", "evacuation"},
                     value);
 }
+const char* label(PairStatus value) {
+  return label_from(std::array{"listening", "copying", "synchronized", "failed", "disconnected"},
+                    value);
+}
+const char* label(PrimaryAction value) {
+  return label_from(std::array{"connects", "watches", "DISCONNECTS"}, value);
+}
 const char* label(PowerOpKind value) {
   return label_from(std::array{"fence", "query power of", "power on"}, value);
 }
@@ -120,6 +127,17 @@ class Describer {
   std::string operator()(const MigrateVm& b) const {
     return fmt::format("migrate {} from {} to {} ({})", vm(b.vm), node(b.from.node),
                        node(b.to.node), label(b.cause));
+  }
+  std::string operator()(const AddSecondary& b) const {
+    return fmt::format("add a secondary of {} on {}", vm(b.vm), node(b.on.node));
+  }
+  std::string operator()(const VoidSecondary& b) const {
+    return fmt::format("void the secondary of {}{}", vm(b.vm), because(render(b.reason)));
+  }
+  std::string operator()(const TakeOver& b) const { return "take over " + vm(b.vm); }
+  std::string operator()(const ReportPair& b) const {
+    return fmt::format("secondary {} of {}: {}{}", b.secondary.str(), vm(b.vm), label(b.status),
+                       because(b.problem));
   }
   std::string operator()(const AdmitVm& b) const { return "AdmitVm " + vm(b.vm); }
   std::string operator()(const OperatePower& b) const {
@@ -467,6 +485,12 @@ class Describer {
   std::string operator()(const ResumeGuest& e) const { return "tries to resume " + vm(e.vm); }
   std::string operator()(const DispatchMigration& e) const {
     return "migrates " + vm(e.vm) + " to " + node(e.target);
+  }
+  std::string operator()(const StartSecondary& e) const {
+    return fmt::format("starts the secondary {} of {}", e.op.str(), e.name);
+  }
+  std::string operator()(const ControlPrimary& e) const {
+    return fmt::format("{} the primary of {} ({})", label(e.action), e.name, e.secondary.str());
   }
   std::string operator()(const CancelMigration& e) const {
     return "cancels the migration of " + vm(e.vm);

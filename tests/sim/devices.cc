@@ -190,6 +190,7 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   if (!available_ || host_.frozen || domain == host_.domains.end()) return false;
   RunningDevices& devices = domain->second.devices;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
+  if (domain->second.link) return false;  // QEMU rejects that during checkpoints
   if (devices.empty() || migrating || domain->second.state != DomainState::running) return false;
   const bool is_disk = key.starts_with(kDiskKey);
   const std::string before = devices.contains(key) ? devices.at(key).signature.source : "";
@@ -372,7 +373,13 @@ void Checkers::on_devices_changed(const SimHost& host, VmId vm) {
     if (undisturbed_run() != run || env_.world.latest_devices.at(vm).changes != change) return;
     const RunningDevices& devices = host.domains.at(vm).devices;
     const Signatures& logged = view_of_(host.id).state->vms.at(vm).definition.running;
-    const bool kept = host.kept_devices.contains(vm) && host.kept_devices.at(vm) == devices;
+    RunningDevices saved =
+        host.kept_devices.contains(vm) ? host.kept_devices.at(vm) : RunningDevices();
+    for (auto& [key, device] : saved) {  // libvirt shows the overlays of an instant restore
+      std::string& source = device.signature.source;
+      if (source.ends_with(kOverlaySuffix)) source.erase(source.rfind(kOverlaySuffix));
+    }
+    const bool kept = saved == devices;
     if (logged != signatures_of(devices) && !kept) {
       fail("R31",
            name_of(host.id) + " has not recorded the devices of " + name_of(vm) + " in time");

@@ -33,6 +33,10 @@ class DispatchObserver {
   virtual void on_migrate_finish(const SimHost&, const FinishMigration&) {}
   // A migration copy is resumed although the guest has since written to its disks on the source.
   virtual void on_stale_copy(const SimHost&, VmId) {}
+  virtual void on_start_secondary(const SimHost&, const StartSecondary&) {}
+  // A primary is about to send the output that it has held for the secondary at `link`.
+  virtual void on_disconnect(const SimHost&, VmId, const SimPairLink& /*link*/) {}
+  virtual void on_takeover(const SimHost&, VmId, const IncomingMigration& /*secondary*/) {}
   // The Ceph client of the QEMU process on this host is about to be blocklisted.
   virtual void on_live_client_blocklisted(const SimHost&, VmId) {}
   virtual void on_power_request(const SimHost&, const DispatchPower&) {}
@@ -62,6 +66,7 @@ class SimHypervisor final : public Hypervisor {
     facts_.total = size.total;
     facts_.cpu_model = "EPYC";
     facts_.virt_type = "kvm";
+    facts_.qemu_version = kFaultTolerantQemu;
     facts_.firmware_keys = {kSimFirmwareKey};
     env_.hypervisors[host_.id] = this;
   }
@@ -79,6 +84,8 @@ class SimHypervisor final : public Hypervisor {
   void resume(const ResumeGuest& request) override;
   void unblock(const UnblockLibvirt& request) override;
   void reconfigure(const DispatchReconfiguration& request) override;
+  void start_secondary(const StartSecondary& request) override;
+  void control_primary(const ControlPrimary& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
   void finish_migration(const FinishMigration& request) override;
@@ -96,6 +103,8 @@ class SimHypervisor final : public Hypervisor {
   void crash(VmId vm) { vanish(vm, StopCause::failed); }
   void guest_shuts_down(VmId vm) { vanish(vm, StopCause::guest_shutdown); }
   void manual_destroy(VmId vm) { vanish(vm, StopCause::destroyed); }
+  // Kills the QEMU process of the VM's secondary. Returns whether this host had one.
+  bool crash_secondary(VmId vm);
   // Simulates an I/O error, a guest panic, or a manual suspend or resume. Has no effect on a VM
   // that is not active here.
   void set_domain_state(VmId vm, DomainState state);
@@ -192,6 +201,17 @@ class SimHypervisor final : public Hypervisor {
   void watch_incoming(VmId vm, OpId op, NodeId from);
   void resume_incoming(const FinishMigration& request, std::uint64_t session);
   void resume_source(VmId vm);
+  // Runs `step` after `delay` with the primary, unless that, its daemon or the request has ended.
+  void continue_request(const ControlPrimary& request, SimTime delay,
+                        std::function<void(SimDomain&)> step);
+  void disconnect_primary(VmId vm);
+  void connect_primary(const ControlPrimary& request, SimDomain& guest);
+  // Checks the link every second. `until` is the end of the synchronization, or the next report.
+  void watch_primary(const ControlPrimary& request, SimTime until, SimTime stalled = {});
+  [[nodiscard]] bool is_link_sound(VmId vm, const SimPairLink& link);
+  void end_primary(const DispatchMigration& request, std::uint64_t session);
+  // Returns whether the secondary could continue the guest, which `arrival.domain` then is.
+  [[nodiscard]] bool take_over(VmId vm, IncomingMigration& arrival);
   // Like the real adapter, this revokes the revert permit of an absent domain (R23).
   [[nodiscard]] DomainObservation observe(VmId vm) const;
   [[nodiscard]] ExternalMigration external_migration(VmId vm) const;
@@ -224,6 +244,7 @@ class SimHypervisor final : public Hypervisor {
   std::optional<SimTime> next_copy_;
   // in progress, with the session that started each
   std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;
+  std::map<VmId, std::uint64_t> controls_;  // counts the requests for each primary
   std::map<std::string, VmId> defined_;
   std::set<VmId> armed_firmware_;  // their next write causes an event
   std::optional<Plan> next_plan_;

@@ -28,7 +28,9 @@ void SimHypervisor::migrate(const DispatchMigration& request) {
   });
   host_.outgoing[request.vm] = request.op;
   env_.on_host(host_, env_.between(milliseconds(20), milliseconds(200)),
-               [this, request, session = session_] { copy(request, session); });
+               [this, request, session = session_] {
+                 request.hands_over ? end_primary(request, session) : copy(request, session);
+               });
 }
 
 // Reports a failed migration, unless the daemon that requested it has ended.
@@ -196,12 +198,17 @@ void SimHypervisor::finish_migration(const FinishMigration& request) {
 }
 
 void SimHypervisor::resume_incoming(const FinishMigration& request, std::uint64_t session) {
+  if (request.takes_over && env_.waits_for_storage(host_, request.vm)) {
+    return env_.on_host(host_, seconds(1),
+                        [this, request, session] { resume_incoming(request, session); });
+  }
   revoke(request.vm, request.op);
   const auto incoming = host_.incoming.find(request.vm);
-  if (incoming != host_.incoming.end()) {
-    const IncomingMigration arrival = incoming->second;
+  if (incoming != host_.incoming.end() &&
+      (!request.takes_over || incoming->second.op < request.op)) {
+    IncomingMigration arrival = incoming->second;
     host_.incoming.erase(incoming);
-    if (arrival.complete) {
+    if (request.takes_over ? take_over(request.vm, arrival) : arrival.complete) {
       if (arrival.stale) observer_.on_stale_copy(host_, request.vm);
       env_.trace.log(
           [&] { return name_of(host_.id) + "      finishes migration of " + name_of(request.vm); });

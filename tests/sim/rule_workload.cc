@@ -53,10 +53,11 @@ std::string manual_repair(const ClusterState& state, VmId id, ClusterTime now) {
     if (should_run(vm) && vm.holders.empty()) return "";  // it has a claim to the free capacity
   }
   if (const auto to = manual_target(state, id, now)) return "it can migrate to " + name_of(*to);
-  if (resolved(state, state.vms.at(id))->preemptible) return "";
+  // No room is made for these.
+  if (resolved(state, state.vms.at(id))->preemptible || is_replicable(state.vms.at(id))) return "";
   for (const auto& [other, vm] : state.vms) {
     const auto to = other == id ? std::nullopt : manual_target(state, other, now);
-    if (!to) continue;
+    if (!to || is_replicable(vm)) continue;  // a handover would leave it unprotected
     // A VM that an operator has sent to a full node waits for that node, and goes nowhere else.
     if (vm.migration.requested && vm.migration.requested->to) continue;
     // A VM that breaks no rule is not moved to a node that is a last resort for it.
@@ -297,6 +298,12 @@ void finish_repairs(SimCluster& cluster) {
   const auto in_progress = [&]() -> std::string {
     if (std::string problem = cluster.unsettled(); !problem.empty()) return problem;
     for (const ViolationReport& one : reported_violations(*cluster.authority())) {
+      // With `on_unhealthy: alert`, a guest that has panicked waits for an operator.
+      const ClusterState& state = cluster.authority()->state();
+      const VmState& vm = state.vms.at(state.config.vms.at(one.vm).domain.uuid);
+      if (const auto host = active_on(vm);
+          host && vm.holders.at(*host).state == DomainState::crashed)
+        continue;
       if (one.repair != Repair::impossible) return "the repair of " + one.vm + " does not end";
     }
     return "";

@@ -28,7 +28,7 @@ void name_site(SimOptions& options, const char* own, const char* other) {
 }
 
 SimOptions recovery_options(SimCluster& home, SimOptions options) {
-  options.vms = home.options().vms;
+  options.vms = home.options().vms - home.options().pairs;  // those are in no plan
   options.queue = &home.env().queue;
   options.adjust = [before = std::move(options.adjust)](Declarations& all) {
     if (before) before(all);

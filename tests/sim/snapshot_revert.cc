@@ -16,6 +16,7 @@ bool SimHypervisor::accepts_snapshot_job(VmId vm) const {
   if (!available_ || host_.frozen || host_.storage_lost || !host_.active(vm)) return false;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
   if (host_.domains.at(vm).on_overlay || env_.world.backups.captures.contains(vm)) return false;
+  if (host_.domains.at(vm).link) return false;
   return !migrating && host_.domains.at(vm).state == DomainState::running;
 }
 

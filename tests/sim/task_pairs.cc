@@ -2,6 +2,7 @@
 // backups and the plan "shop". Every operation concerns vm1, its repository, its plan or its node.
 // If one concerns a mirror, the disk of vm1 is mirrored on n1 and n2. If one concerns a
 // volume, both sites have a storage with an unused one. If one needs a snapshot, vm1 has two.
+// If the first one protects vm1, that VM is fault tolerant instead of having backups and a plan.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -46,6 +47,7 @@ struct Setup {
   bool mirrored = false;
   bool has_volumes = false;
   bool has_snapshots = false;
+  bool fault_tolerant = false;
 };
 
 SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {}) {
@@ -72,6 +74,11 @@ SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {})
       declare_restorable_image(all, name);
       plan.vms.insert(name);
       if (setup.loses_plan) vm.policy.shutdown_timeout = minutes(1);
+    }
+    if (setup.fault_tolerant) {
+      plan.vms.erase("vm1");
+      all.vms["vm1"].policy.fault_tolerant = true;
+      return;
     }
     BackupPolicy& policy = all.vms["vm1"].policy.backup.emplace();
     policy.repository = kRepository;
@@ -145,8 +152,12 @@ bool is_on_plan(const Operation& operation) {
 Setup setup_for(const Operation& first, const Operation& second) {
   const auto has = [&](TaskKind kind) { return first.kind == kind || second.kind == kind; };
   const bool mirrored = has(TaskKind::resync) || has(TaskKind::verify);
-  return {second.confirms_falsely, mirrored,
-          has(TaskKind::create_volume) || has(TaskKind::delete_volume),
+  const bool has_volumes = has(TaskKind::create_volume) || has(TaskKind::delete_volume);
+  if (first.kind == TaskKind::protect) {
+    return {
+        .loses_plan = second.confirms_falsely, .has_volumes = has_volumes, .fault_tolerant = true};
+  }
+  return {second.confirms_falsely, mirrored, has_volumes,
           !mirrored && (has(TaskKind::delete_snapshot) || has(TaskKind::revert))};
 }
 
@@ -279,6 +290,15 @@ void interrupt_merge(Bench& bench) {
   bench.home.request(NodeId(1), CancelBackup{{}, "vm1"});
 }
 
+// The next secondary follows by itself.
+void lose_secondary(Bench& bench) {
+  bench.home.run_for(minutes(2));
+  for (std::uint32_t node = 1; node <= 3; ++node) {
+    bench.home.node(node).hypervisor().set_next_copy(seconds(30));
+    bench.home.node(node).hypervisor().crash_secondary(vm_id(1));
+  }
+}
+
 ClientId delete_vm(SimSite& site, const SimNode& via) {
   const Configuration& config = via.state().config;
   ApplyConfiguration change{.base = config.version, .deletions = {{ConfigSection::vms, "vm1"}}};
@@ -405,6 +425,7 @@ std::vector<Operation> all_operations() {
       {"snapshot", snapshot, on_snapshot(SnapshotAction::create)},
       {"delete_snapshot", delete_snapshot, on_snapshot(SnapshotAction::remove)},
       {"revert", revert, on_snapshot(SnapshotAction::revert)},
+      {"protect", protect, {}, lose_secondary},
       {"vm_deletion", {}, delete_vm},
       {"external_snapshot", {}, with_virsh(take_external_snapshot)},
       {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
@@ -679,8 +700,11 @@ class PairTest {
   bool is_comparable(const Operation& first, const Operation& second) {
     const bool joins = *first.kind >= TaskKind::plan_test && *first.kind != TaskKind::migration &&
                        *first.kind < TaskKind::snapshot;
-    if (!first.start || (joins && first.kind == second.kind)) return false;
-    return Run(first, 0, setup_for(first, second)).observe_conflict(second) == TaskConflict::beside;
+    if ((!first.start && first.kind != TaskKind::protect) || (joins && first.kind == second.kind))
+      return false;
+    Run alone(first, 0, setup_for(first, second));
+    if (first.kind == TaskKind::protect) alone.bench().settle();
+    return alone.observe_conflict(second) == TaskConflict::beside;
   }
 
   void run_pair(const Operation& first, std::size_t number, const std::pair<Phase, SimTime>& phase,
@@ -697,7 +721,7 @@ class PairTest {
       // running other site. Its later phases need that site's replies.
       const bool can_lose_plan =
           same_site && (!is_on_plan(first) || (first.kind == TaskKind::switchover && number == 0));
-      if (second.confirms_falsely && !can_lose_plan) continue;
+      if (second.confirms_falsely && (!can_lose_plan || first.kind == TaskKind::protect)) continue;
       ++cases_;
       Run run(first, trace_lines(), setup_for(first, second));
       run.reach_phase(number);

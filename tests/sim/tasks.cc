@@ -1,6 +1,7 @@
 #include "tests/sim/tasks.h"
 
 #include "clusterd/engine/admin/tasks/vm_command_tasks.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/api/names.h"
 
 namespace clusterd::sim {
@@ -24,7 +25,13 @@ void check_tasks(SimCluster& cluster) {
       require({restore->task}, "a waiting restore");
     }
     if (vm.live.task) require({vm.live.task->id}, "a reconfiguration");
-    if (vm.operation && vm.operation->migration) require({vm.operation->id}, "a migration");
+    if (vm.operation && vm.operation->migration && !is_takeover(vm)) {
+      require({vm.operation->id}, "a migration");
+    }
+    if (const Secondary* secondary = secondary_of(vm);
+        secondary != nullptr && secondary->phase < SecondaryPhase::synchronized) {
+      require({secondary->id}, "a synchronization");
+    }
   }
   for (const auto& [id, job] : state.volumes.jobs) require({id}, "the job " + id.str());
   for (const auto& [name, plan] : state.sites.plans) {

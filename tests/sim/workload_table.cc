@@ -12,6 +12,7 @@
 #include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/operator_workload.h"
+#include "tests/sim/pair_workload.h"
 #include "tests/sim/readiness.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
@@ -510,6 +511,13 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteRun& site) { return site.cluster.env().volumes->last_attempt > 0; }},
     {"snapshots", nullptr, start_actor<SnapshotWorkload>,
      [](SiteRun& site) { return !site.cluster.env().world.backups.instants.empty(); }},
+    {"fault tolerance",
+     [](SiteDraft& site) {
+       if (!site.is_recovery && site.run.vms == 0)
+         draw_pairs(site.sim, site.recovery != nullptr ? 600 : 333);
+     },
+     start_actor<PairWorkload>,
+     [](SiteRun& site) { return !site.cluster.env().world.takeovers.empty(); }},
 };
 
 }  // namespace

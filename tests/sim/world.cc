@@ -17,6 +17,10 @@ void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
   domain.process = ++last_process_;
   firmware_promises.erase(vm);
   host.domains[vm] = domain;
+  for (auto& [id, other] : hosts_) {
+    const auto copy = other.incoming.find(vm);
+    if (copy != other.incoming.end() && copy->second.is_secondary) copy->second.stale = true;
+  }
   host.snapshot_lists.erase(vm);
   host.kept_devices.erase(vm);
   host.final_devices.erase(vm);
@@ -39,6 +43,9 @@ void SimWorld::domain_gone(SimHost& host, VmId vm) {
   const auto gone = host.domains.extract(vm);
   if (!gone) return;
   const SimDomain& domain = gone.mapped();
+  if (IncomingMigration* secondary = domain.link ? secondary_at(vm, *domain.link) : nullptr) {
+    secondary->domain = domain;
+  }
   backups.qemu_ended(vm, domain, host.powered);
   if (host.powered && !domain.devices.empty()) {
     host.final_devices[vm] = {domain.devices, true, domain.started_by};
@@ -70,6 +77,12 @@ void SimWorld::power_off(SimHost& host) {
   host.incoming.clear();
   while (!host.domains.empty()) domain_gone(host, host.domains.begin()->first);
   for (WorldObserver* observer : observers_) observer->on_power(host);
+}
+
+IncomingMigration* SimWorld::secondary_at(VmId vm, const SimPairLink& link) {
+  auto& incoming = host(link.to).incoming;
+  const auto found = incoming.find(vm);
+  return found != incoming.end() && found->second.op == link.secondary ? &found->second : nullptr;
 }
 
 std::vector<NodeId> SimWorld::active_on(VmId vm) const {

@@ -21,6 +21,15 @@ namespace clusterd::sim {
 // Why the monitor of a QEMU process does not reply.
 enum class SimQemuHang : std::uint8_t { none, own_fault, storage };
 
+// The connection of a fault-tolerant VM's primary to a secondary. While it exists, the guest makes
+// progress only if the secondary confirms its checkpoints.
+struct SimPairLink {
+  OpId secondary;
+  NodeId to;
+  bool holds_output = false;  // the synchronization has completed
+  bool broken = false;
+};
+
 struct SimDomain {
   DomainState state = DomainState::running;
   OpId started_by;
@@ -38,6 +47,8 @@ struct SimDomain {
   SimQemuHang qemu_hang = SimQemuHang::none;
   SimTime qemu_hang_since{0};  // when `qemu_hang` last changed
   std::string machine{};       // only if the VM is declared with an alias
+  bool replicable = false;     // it was started as a primary or a secondary
+  std::optional<SimPairLink> link{};
 
   [[nodiscard]] bool agent_responds() const {
     return agent && !hung && !agent_dead && state == DomainState::running;
@@ -64,12 +75,14 @@ struct SimSnapshotList {
   bool received = false;  // it includes the replicated ones
 };
 
-// The target side of a migration. The copy does not run until the target's daemon resumes it.
+// The target side of a migration, or a secondary. It is not active until its daemon resumes it.
 struct IncomingMigration {
   OpId op;
   SimDomain domain;
-  bool complete = false;  // all memory has been transferred
-  bool stale = false;     // the guest has run on the source since the transfer
+  bool complete = false;      // all memory has been transferred
+  bool stale = false;         // the guest has run on the source since the transfer
+  bool is_secondary = false;  // it is never `complete`
+  bool synchronized = false;
 };
 
 struct SimHost {
@@ -175,6 +188,7 @@ class SimWorld {
   SimBackupWorld backups;
   std::map<VmId, MeasuredUse> demands;     // of the guests that are not idle
   std::map<NodeId, LoadShares> pressures;  // caused by something other than guests
+  std::map<VmId, std::uint64_t> takeovers;
 
   SimHost& add(NodeId id, MachineId machine);
   [[nodiscard]] SimHost& host(NodeId id) { return hosts_.at(id); }
@@ -186,6 +200,8 @@ class SimWorld {
   void power_on(SimHost& host, BootId boot);
   void power_off(SimHost& host);
 
+  // Returns the VM's secondary at the other end of `link`, or nullptr if it has ended.
+  [[nodiscard]] IncomingMigration* secondary_at(VmId vm, const SimPairLink& link);
   // Returns the hosts on which the VM is active, in ascending order.
   [[nodiscard]] std::vector<NodeId> active_on(VmId vm) const;
 

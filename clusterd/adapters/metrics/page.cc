@@ -121,6 +121,24 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
   page.push_back(std::move(firmware));
 }
 
+void add_fault_tolerance(Page& page, const MetricsSnapshot& now) {
+  MetricFamily states = gauge("clusterd_vm_fault_tolerance_state",
+                              "Protection of a fault-tolerant VM by its secondary; always 1.");
+  MetricFamily rates =
+      gauge("clusterd_vm_checkpoints_per_second", "Rate of the checkpoints of a protected VM.");
+  MetricFamily pauses = gauge("clusterd_vm_checkpoint_paused_ratio",
+                              "Share of the time for which checkpoints pause a protected VM.");
+  for (const auto& vm : now.vms) {
+    const auto& pair = vm.fault_tolerance;
+    if (!pair) continue;
+    add_gauge(states, {{"vm", vm.name}, {"state", yaml_value(pair->state)}}, 1);
+    if (!pair->checkpoints_per_minute || !pair->paused_percent) continue;
+    add_gauge(rates, {{"vm", vm.name}}, *pair->checkpoints_per_minute / 60.0);
+    add_gauge(pauses, {{"vm", vm.name}}, *pair->paused_percent / 100.0);
+  }
+  for (MetricFamily* each : {&states, &rates, &pauses}) page.push_back(std::move(*each));
+}
+
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
   MetricFamily wanted =
       gauge("clusterd_rto_seconds", "Configured recovery time objective (RTO) of the VM.");
@@ -471,6 +489,7 @@ Page MetricsPage::families() const {
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
   add_downtimes(page, *snapshot);
+  add_fault_tolerance(page, *snapshot);
   add_drills(page, *snapshot);
   add_backup_families(page, snapshot->backups);
   add_load_families(page, snapshot->load);

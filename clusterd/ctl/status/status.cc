@@ -209,6 +209,26 @@ std::string format_vm_devices(const VmReport& vm, const Json& declaration) {
   return text;
 }
 
+// Returns, for example, "protected by a secondary on n2, 300 checkpoints a minute, paused 48% of
+// the time".
+std::string describe_fault_tolerance(const FaultToleranceReport& pair) {
+  std::string text(yaml_value(pair.state));
+  std::ranges::replace(text, '_', ' ');
+  if (pair.reason) return text + ": " + render(pair.reason);
+  if (!pair.checkpoints_per_minute || !pair.paused_percent) return text;
+  return fmt::format("{} by a secondary on {}, {} checkpoints a minute, paused {}% of the time",
+                     text, pair.secondary, *pair.checkpoints_per_minute, *pair.paused_percent);
+}
+
+std::string format_fault_tolerance(const StatusReport& status) {
+  std::string text;
+  for (const VmReport& vm : status.vms) {
+    if (!vm.fault_tolerance) continue;
+    text += fmt::format("  {}: {}\n", vm.name, describe_fault_tolerance(*vm.fault_tolerance));
+  }
+  return text.empty() ? "" : "\nFault tolerance:\n" + text;
+}
+
 std::string format_vm_details(const Json& json) {
   const auto report = read_report<ExplainReport>(json);
   const VmReport& vm = report.vm;
@@ -217,6 +237,9 @@ std::string format_vm_details(const Json& json) {
   text +=
       fmt::format("  Size: {}, {}\n", count_of(vm.size.vcpus, "vCPU"), format_size(vm.size.memory));
   text += format_vm_devices(vm, json.at("declaration"));
+  if (vm.fault_tolerance) {
+    text += "  Fault tolerance: " + describe_fault_tolerance(*vm.fault_tolerance) + "\n";
+  }
   const Json& load = json.at("load");
   text += load.is_null()
               ? "  Load: not measured\n"
@@ -342,6 +365,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
     }
   }
   text += omitted(changes, "changes");
+  text += format_fault_tolerance(status);
   text += format_resources(status);
   if (!status.undeclared.empty()) {
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",

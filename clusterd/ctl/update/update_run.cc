@@ -218,6 +218,8 @@ class NodeUpdate {
     if (!status) return status.error();
     const Json* vm = find_named(status.value().at("vms"), name);
     if (vm == nullptr || is_drained(status.value(), name_)) return ok_status();
+    // It can move only to its secondary, which may be on another node.
+    if (!vm->value("fault_tolerance", Json()).is_null()) return ok_status();
     const std::string state = field(*vm, "state");
     if (field(*vm, "desired") != "running" || state == "stopped") return ok_status();
     if (state != "running" && state != "migrating") return Error{"its state is " + state};

@@ -67,7 +67,7 @@ void release_holder(ClusterState& state, VmId id, const NodeBoot& holder) {
 }
 
 bool is_unused_tombstone(const VmState& vm) {
-  return vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold;
+  return vm.tombstone && vm.holders.empty() && !vm.stale_target && !vm.hold && !secondary_of(vm);
 }
 
 void erase_unused_tombstone(ClusterState& state, VmId id) {

@@ -62,8 +62,8 @@ void demand_durable(ClusterState& state);
 // Erases the VM if it is an unused tombstone, which invalidates references to it.
 void release_holder(ClusterState& state, VmId id, const NodeBoot& holder);
 
-// Returns whether the VM is deleted (a tombstone), and has no holder, stale_target or hold
-// (hold.h).
+// Returns whether the VM is deleted (a tombstone), and has no holder, stale_target, secondary or
+// hold (hold.h).
 [[nodiscard]] bool is_unused_tombstone(const VmState& vm);
 
 // Erases an unused tombstone. One that has a restore is erased at the end of the entry instead,

@@ -132,6 +132,12 @@ const NodeDeclaration* node_declaration(const ClusterState& state, NodeId node) 
   return found == state.config.nodes.end() ? nullptr : &found->second;
 }
 
+std::string migration_address(const ClusterState& state, NodeId node) {
+  const NodeDeclaration* declaration = node_declaration(state, node);
+  const bool has_address = declaration != nullptr && !declaration->address.empty();
+  return has_address ? declaration->address : node_name(state, node);
+}
+
 bool is_quorum_node(const ClusterState& state, NodeId node) {
   const NodeDeclaration* declaration = node_declaration(state, node);
   return declaration != nullptr && declaration->role == NodeRole::quorum;

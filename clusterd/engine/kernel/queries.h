@@ -47,6 +47,8 @@ namespace clusterd {
 [[nodiscard]] Notice unknown_node_notice(const ClusterState& state, const std::string& name);
 // Returns nullptr if the node is unknown or not declared.
 [[nodiscard]] const NodeDeclaration* node_declaration(const ClusterState& state, NodeId node);
+// Returns the address at which the node receives migrations: the declared one, or else its name.
+[[nodiscard]] std::string migration_address(const ClusterState& state, NodeId node);
 // Returns true if the node is declared with `role: quorum`, so that it receives no VM and no job.
 [[nodiscard]] bool is_quorum_node(const ClusterState& state, NodeId node);
 // Returns true if the node is a quorum node, and the last daemon that joined from it has verified

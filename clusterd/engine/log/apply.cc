@@ -33,10 +33,12 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/placement/secondaries/apply_secondaries.h"
 #include "clusterd/engine/vm/conditions/apply_conditions.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
@@ -182,6 +184,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   if (const auto* checked = std::get_if<ReportReadiness>(&entry.message.body)) {
     if (!rejection) record_disk_files(state, context.sender, *checked);
   }
+  settle_secondaries(state);
   settle_failovers(state);
   settle_mirrors(state, entry.message.body, reconfigured);
   // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs

@@ -10,6 +10,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
+#include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/volumes/volume_jobs.h"
 
@@ -39,6 +40,9 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   if (all.pause != Duration(0)) all.queued = queued_starts(state, vms);
   all.intents.insert(all.intents.end(), power.intents.begin(), power.intents.end());
   if (power.next) keep_earliest(all.next, *power.next);
+  for (Body& intent : plan_secondaries(state, vms, now, all.next)) {
+    all.intents.push_back(std::move(intent));
+  }
   const SitePlan sites = plan_sites(state, now);
   all.intents.insert(all.intents.end(), sites.intents.begin(), sites.intents.end());
   if (sites.next) keep_earliest(all.next, *sites.next);

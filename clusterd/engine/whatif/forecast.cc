@@ -1,4 +1,6 @@
 #include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/placement/secondaries/plan_secondaries.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 
 #include <algorithm>
@@ -96,8 +98,10 @@ class Projection {
   void run() {
     remove_blockers();
     close_operations();
-    const std::size_t max_rounds = (2 + kMaxRoomMigrations) * state_.vms.size() + 2;
+    constexpr std::size_t kPairChanges = 4;
+    const std::size_t max_rounds = (2 + kMaxRoomMigrations + kPairChanges) * state_.vms.size() + 2;
     for (std::size_t round = 0; round < max_rounds; ++round) {
+      settle_pairs();
       plan_ = plan_vms(state_, now_);
       // A start on a node that lacks a resource would be tried, but is not expected to succeed.
       for (Placement& one : plan_.placements) {
@@ -106,7 +110,7 @@ class Projection {
       }
       // The planner keeps room for the VMs of a lost node, but they start only after its fence.
       std::erase_if(plan_.placements, [&](const Placement& one) { return is_stranded(one.vm); });
-      if (!carry_out() && !pass_time()) return;
+      if (!carry_out() && !carry_out_pairs() && !pass_time()) return;
     }
   }
 
@@ -182,9 +186,10 @@ class Projection {
     }
   }
 
-  void deliver(NodeId sender, Incarnation incarnation, Body body) {
-    apply(state_,
-          LogEntry{sender, Message{state_.position.epoch, incarnation, now_, std::move(body)}, {}});
+  // Returns whether the entry was accepted.
+  bool deliver(NodeId sender, Incarnation incarnation, Body body) {
+    const Message message{state_.position.epoch, incarnation, now_, std::move(body)};
+    return !apply(state_, LogEntry{sender, message, {}}).rejection;
   }
 
   // Completes the operation, unless its executor is no longer a member.
@@ -236,6 +241,36 @@ class Projection {
       done = true;
     }
     return done;
+  }
+
+  // Removes the void secondaries at once, and ends all delays of the next ones.
+  void settle_pairs() {
+    settle_secondaries(state_);
+    for (const auto& [id, unused] : state_.vms.in(VmSet::fault_tolerant)) {
+      VmState& vm = state_.vms.at(id);
+      if (vm.stale_target && in_view(state_, vm.stale_target->executor)) vm.stale_target.reset();
+      if (!is_replicable(vm)) continue;
+      vm.eligible_since = vm.fault_tolerance->next = ClusterTime{};
+      vm.fault_tolerance->run->paired = true;
+      auto& secondary = vm.fault_tolerance->secondary;
+      if (secondary) secondary->phase = std::max(secondary->phase, SecondaryPhase::synchronized);
+    }
+  }
+
+  // Completes one change of a pair. A takeover is listed as a start. Returns false if there is
+  // none.
+  bool carry_out_pairs() {
+    const auto planner = coordinator(state_);
+    std::optional<ClusterTime> next;
+    for (const Body& intent : plan_secondaries(state_, plan_, now_, next)) {
+      if (const auto* takeover = std::get_if<TakeOver>(&intent)) {
+        start(takeover->vm, secondary_of(state_.vms.at(takeover->vm))->host.node);
+        return true;
+      }
+      if (planner && deliver(*planner, state_.view.member(*planner).incarnation, intent))
+        return true;
+    }
+    return false;
   }
 
   // Bypasses apply(), whose checks take O(VMs) for each start and repeat those of the planner.

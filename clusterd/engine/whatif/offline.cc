@@ -1,4 +1,5 @@
 #include "clusterd/engine/whatif/offline.h"
+#include "clusterd/engine/vm/fault_tolerance/declaration_checks.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 
 #include <algorithm>
@@ -11,6 +12,7 @@
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/feature_level.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/whatif.h"
 
 namespace clusterd {
@@ -65,6 +67,12 @@ class Offline {
     add_votes(device);
     add_fencing();
     ClusterState empty;
+    for (Finding& finding : check_fault_tolerance(empty, out_.state.config)) {
+      // The hosts are unknown here, and so are the disks of a VM that has only a size.
+      if (finding.notice == notice::config_fault_tolerance_needs_qemu) continue;
+      if (finding.notice.contains(notice::feature_disk_count)) continue;
+      out_.findings.push_back(std::move(finding));
+    }
     empty.feature_level = kFeatureLevel;
     for (Finding& finding : check_state_limits(empty, out_.state.config)) {
       out_.findings.push_back(std::move(finding));

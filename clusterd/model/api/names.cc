@@ -97,7 +97,7 @@ std::string_view name_of(EventKind kind) {
                             "vm_held",           "backup",
                             "backup_failed",     "restore_completed",
                             "restore_failed",    "site",
-                            "condition"});
+                            "condition",         "fault_tolerance"});
 }
 
 std::string_view name_of(DesiredState state) {

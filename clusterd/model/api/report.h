@@ -13,6 +13,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/api/backup_report.h"
+#include "clusterd/model/api/fault_tolerance_report.h"
 #include "clusterd/model/api/load_report.h"
 #include "clusterd/model/api/migration_report.h"
 #include "clusterd/model/api/mirror_report.h"
@@ -368,10 +369,11 @@ struct VmReport {
   std::optional<FirmwareReport> snapshots{};   // nullopt if it has had no snapshot or checkpoint
   std::vector<std::string> defined_on{};       // nodes that a persistent definition excludes
   std::vector<std::string> addresses{};        // as the guest agent currently reports them
+  std::optional<FaultToleranceReport> fault_tolerance{};  // nullopt unless that is declared
   CLUSTERD_FIELDS(s.name, s.uuid, s.desired, s.declared, s.size, s.preemptible, s.group, s.state,
                   s.node, s.health, s.priority, s.reason, s.rto, s.downtime, s.measured_downtime,
                   s.migration_progress, s.start_blocked, s.hold, s.definition, s.disks, s.readiness,
-                  s.firmware, s.snapshots, s.defined_on, s.addresses);
+                  s.firmware, s.snapshots, s.defined_on, s.addresses, s.fault_tolerance);
 };
 
 // Returns whether the VM should run, but stays off because its guest has powered itself off.

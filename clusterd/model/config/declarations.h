@@ -496,23 +496,23 @@ struct VmSettings {
   Setting<BackupPolicy> backup;
   std::optional<std::string> description{};
   Setting<std::map<std::string, std::string>> labels{};  // for selectors and roles
+  Setting<bool> fault_tolerant = by_default(false);
 
-  CLUSTERD_KEYS(Key("priority", s.priority, as::count(0, 1'000'000)),
-                Key("requires", s.requires_, as::kName), Key("state", s.state),
-                Key("placement", s.placement), Key("failback", s.failback),
-                Key("start_after", s.start_after, as::kName), Key("restart", s.restart),
-                Key("shutdown_timeout", s.shutdown_timeout, as::kTimeout),
-                Key("migration", s.migration), Key("health", s.health),
-                Key("rto", s.rto, as::kTimeout), Key("preemptible", s.preemptible),
-                Key("memory", s.memory, as::size(1ULL << 20, limits::kMemory)),
-                Key("vcpus", s.vcpus, as::count(1, limits::kVcpus)),
-                Key("on_io_error", s.on_io_error), Key("group", s.group, as::kName),
-                Key("resources", s.resources, as::kName.items(16)),
-                Key("start_timeout", s.start_timeout, as::kTimeout),
-                Key("migration_timeout", s.migration_timeout, as::kTimeout),
-                Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup),
-                Key("description", s.description, as::kDescription),
-                Key("labels", s.labels, as::kLabels.items(64)));
+  CLUSTERD_KEYS(
+      Key("priority", s.priority, as::count(0, 1'000'000)), Key("requires", s.requires_, as::kName),
+      Key("state", s.state), Key("placement", s.placement), Key("failback", s.failback),
+      Key("start_after", s.start_after, as::kName), Key("restart", s.restart),
+      Key("shutdown_timeout", s.shutdown_timeout, as::kTimeout), Key("migration", s.migration),
+      Key("health", s.health), Key("rto", s.rto, as::kTimeout), Key("preemptible", s.preemptible),
+      Key("memory", s.memory, as::size(1ULL << 20, limits::kMemory)),
+      Key("vcpus", s.vcpus, as::count(1, limits::kVcpus)), Key("on_io_error", s.on_io_error),
+      Key("group", s.group, as::kName), Key("resources", s.resources, as::kName.items(16)),
+      Key("start_timeout", s.start_timeout, as::kTimeout),
+      Key("migration_timeout", s.migration_timeout, as::kTimeout),
+      Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup),
+      Key("description", s.description, as::kDescription),
+      Key("labels", s.labels, as::kLabels.items(64)), Key("fault_tolerant", s.fault_tolerant));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 23 : 24; }
   friend bool operator==(const VmSettings&, const VmSettings&) = default;
 };
 

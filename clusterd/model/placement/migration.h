@@ -92,8 +92,10 @@ struct DispatchMigration {
   std::string address;  // of the target's libvirt
   MigrationSettings settings;
   bool records_changes = false;  // the result should have a change record
+  // The target has a synchronized secondary, so the primary only ends after its next checkpoint.
+  bool hands_over = false;
 
-  CLUSTERD_FIELDS(s.op, s.vm, s.target, s.address, s.settings, s.records_changes);
+  CLUSTERD_FIELDS(s.op, s.vm, s.target, s.address, s.settings, s.records_changes, s.hands_over);
 };
 
 // Aborts an outgoing migration. The only reply is the one to its DispatchMigration.
@@ -120,8 +122,10 @@ struct FinishMigration {
   VmId vm;
   Duration timeout{0};
   ChangeRecord changed_blocks{};  // from the source
+  // The copy is a secondary. Its disk replaces the declared one before it sends a packet (F4).
+  bool takes_over = false;
 
-  CLUSTERD_FIELDS(s.op, s.vm, s.timeout, s.changed_blocks);
+  CLUSTERD_FIELDS(s.op, s.vm, s.timeout, s.changed_blocks, s.takes_over);
 };
 
 }  // namespace clusterd

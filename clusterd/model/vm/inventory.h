@@ -80,10 +80,13 @@ struct HostFacts {
   WatchdogFacts watchdog{};
   // The daemon runs without libvirt, and has found neither its socket nor a QEMU process.
   bool no_hypervisor = false;
+  std::uint32_t qemu_version = 0;  // major * 1,000,000 + minor * 1,000 + micro; 0: unknown
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
-                  s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor);
+                  s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor,
+                  s.qemu_version);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 17 : 18; }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
 

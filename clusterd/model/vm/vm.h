@@ -24,7 +24,8 @@ namespace clusterd {
 
 // A live migration is one operation with two phases (R24, docs/decisions/0015). In `migrate`, the
 // source copies the guest. The target then resumes its copy if the transfer is complete
-// (`migrate_finish`), and destroys it otherwise (`migrate_cleanup`).
+// (`migrate_finish`), and destroys it otherwise (`migrate_cleanup`). The same two phases
+// make the secondary of a fault-tolerant VM take over, and remove one that is void.
 //
 // In `restore`, a job writes the disks (model/data/restore.h). Afterwards, the executor reports the
 // state of the domain (`restore_cleanup`), and also new firmware files (`restore_finish`).
@@ -213,9 +214,13 @@ struct DispatchStart {
   bool instant = false;           // the guest boots from the overlays of an instant restore
   ChangeRecord changed_blocks{};  // from the last stop
   bool reports_panics = false;    // the hypervisor adds a panic device if `xml` has none
+  std::string replicated_disk{};  // ReplicableRun::disk; empty for an ordinary run
+  // The disk copies of former secondaries are removed first, so that none can replace a disk (F4).
+  bool removes_copies = false;
 
   CLUSTERD_FIELDS(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes,
-                  s.instant, s.changed_blocks, s.reports_panics);
+                  s.instant, s.changed_blocks, s.reports_panics, s.replicated_disk,
+                  s.removes_copies);
 };
 
 // Why a guest is being stopped. Its node saves this together with the guest's diagnostics.

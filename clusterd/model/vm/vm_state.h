@@ -14,6 +14,7 @@
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disk_record.h"
+#include "clusterd/model/vm/fault_tolerance.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/readiness.h"
@@ -68,14 +69,27 @@ struct VmState {
   VmReadiness readiness;
   DiskRecord disks;
   LiveChanges live;
+  std::optional<FaultTolerance> fault_tolerance;  // nullopt: it is and was an ordinary VM
 
   CLUSTERD_FIELDS(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
                   s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause,
                   s.eligible_since, s.last_host, s.failover, s.failures, s.stops_failed,
                   s.next_stop, s.migration, s.restraints, s.definition, s.stale_target, s.hold,
-                  s.firmware, s.readiness, s.disks, s.live);
+                  s.firmware, s.readiness, s.disks, s.live, s.fault_tolerance);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 27 : 28; }
   CLUSTERD_LARGE_STRUCT(VmState);
 };
+
+// Returns whether the current run of the VM can have a secondary.
+[[nodiscard]] inline bool is_replicable(const VmState& vm) {
+  return vm.fault_tolerance && vm.fault_tolerance->run;
+}
+
+// Returns the VM's secondary in any phase, or nullptr.
+[[nodiscard]] inline const Secondary* secondary_of(const VmState& vm) {
+  const auto& record = vm.fault_tolerance;
+  return record && record->secondary ? &*record->secondary : nullptr;
+}
 
 // Returns the state that an operator commanded, or else the declared state. A tombstone is
 // unmanaged. While the cluster is shut down, `running` becomes `stopped`. So does every state while

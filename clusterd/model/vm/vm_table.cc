@@ -42,6 +42,8 @@ bool is_in(VmSet set, const VmState& vm) {
       return vm.live.task || (vm.live.pending && !vm.holders.empty());
     case VmSet::redefined:
       return vm.definition.effective.has_value();
+    case VmSet::fault_tolerant:
+      return vm.fault_tolerance && (vm.fault_tolerance->declared || vm.fault_tolerance->run);
     case VmSet::count:
       break;
   }

@@ -37,13 +37,14 @@ enum class VmSet : std::uint8_t {
   unconverged,
   // Has a requested migration, is away from its home node, or is paused by an I/O error.
   misplaced,
-  failing,     // a holder reports the guest as suspect or unhealthy
-  activating,  // lists resources that are activated for it
-  restoring,   // has an unfinished restore
-  untracked,   // may have unused bitmaps
-  changed,     // has a holder, and declared changes that have not taken effect
-  redefined,   // has recorded changes, with which its devices differ from the declared ones
-  count,       // not a set
+  failing,         // a holder reports the guest as suspect or unhealthy
+  activating,      // lists resources that are activated for it
+  restoring,       // has an unfinished restore
+  untracked,       // may have unused bitmaps
+  changed,         // has a holder, and declared changes that have not taken effect
+  redefined,       // has recorded changes, with which its devices differ from the declared ones
+  fault_tolerant,  // is declared as fault tolerant, or still runs as such
+  count,           // not a set
 };
 
 [[nodiscard]] bool is_in(VmSet set, const VmState& vm);

@@ -19,11 +19,11 @@
 #include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/libvirt/files/external_migration.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 
 namespace clusterd::block {
 namespace {
 
-constexpr const char* kQemuStateDirectory = "/var/lib/libvirt/qemu";
 constexpr Duration kHandshakeEnded{15'000};  // QEMU drops a handshake after 10 s
 constexpr Duration kJobEndTimeout{5000};
 constexpr Duration kExportEndTimeout{1000};
@@ -46,22 +46,6 @@ Error disks_changed() {
 // Returns whether an entry in QEMU's list of jobs or exports has an id that begins with `stem`.
 bool has_id(const nlohmann::json& entry, const std::string& stem) {
   return entry.is_object() && entry.value("id", "").starts_with(stem);
-}
-
-// Returns the directory that libvirt has made for this run of the domain. QEMU may create a socket
-// there, whatever its user and its AppArmor profile are.
-Result<std::string> private_directory(virDomainPtr domain) {
-  const std::string stem = fmt::format("domain-{}-", virDomainGetID(domain));
-  // libvirt shortens the name, and a host that has crashed has directories of other domains.
-  const std::string full = stem + virDomainGetName(domain);
-  std::string best;
-  std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator(kQemuStateDirectory, error)) {
-    const std::string name = entry.path().filename();
-    if (name.starts_with(stem) && full.starts_with(name) && name.size() > best.size()) best = name;
-  }
-  if (best.empty()) return Error{fmt::format("{} has no directory {}", kQemuStateDirectory, full)};
-  return fmt::format("{}/{}", kQemuStateDirectory, best);
 }
 
 // Opens the socket file and removes its name, because any other client would crash QEMU when it
@@ -508,9 +492,9 @@ Status Capture::check_disks_unchanged() {
 
 // Starts the NBD server, unless another capture has done so.
 Status Capture::join_server(CaptureGroup::Server& server) {
-  const auto directory = private_directory(domain_.get());
-  if (!directory) return directory.error();
-  record_.socket = directory.value() + "/capture.sock";
+  const auto recorded_run = libvirt::recorded_domain(virDomainGetName(domain_.get()));
+  if (!recorded_run) return Error{"libvirt has no status file of the domain"};
+  record_.socket = recorded_run->directory + "/capture.sock";
   const Status recorded = write_capture_record(request_.directory, record_);
   if (!recorded) return recorded.error();
   const nlohmann::json address = {{"type", "unix"}, {"data", {{"path", record_.socket}}}};

@@ -38,9 +38,12 @@ AgentFailure last_agent_failure(const std::string& doing) {
 // libvirt sends nothing to the agent of a paused guest, so such a call can be repeated.
 template <class Call>
 auto call_agent(Session& session, const char* name, VmId vm, const Call& call) {
-  return outside_brief_pause(
-      vm, [&] { return session.call(name, call); },
-      [](const auto&) { return last_error_code() == VIR_ERR_OPERATION_INVALID; });
+  const auto met_pause = [](const auto&) { return last_error_code() == VIR_ERR_OPERATION_INVALID; };
+  const auto attempt = [&] {
+    return outside_brief_pause(
+        vm, [&] { return session.call(name, call); }, met_pause);
+  };
+  return between_checkpoints(vm, attempt, met_pause);
 }
 
 // Agents before QEMU 6.0 report a command as "disabled" both if the guest is frozen and if its

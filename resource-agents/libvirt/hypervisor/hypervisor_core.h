@@ -85,8 +85,13 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
     const auto core = shared_from_this();
     pool.submit({kind, request.vm, until,
                  [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
-                   const OperationContext context{core->grants, core->stops,    core->agents,
-                                                  ticket,       core->firmware, core->snapshots};
+                   const OperationContext context{core->grants,
+                                                  core->stops,
+                                                  core->agents,
+                                                  ticket,
+                                                  core->firmware,
+                                                  core->snapshots,
+                                                  core->options.pairs.get()};
                    const auto run = [&] { return execute(session, context, request, until); };
                    const auto& carrier = core->options.change_carrier;
                    VmOperationEnded ended = carrier ? carrier->around(request, run) : run();
@@ -121,6 +126,14 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   FirmwareCaptured run_capture(Session& session, CaptureFirmware request,
                                Clock::time_point deadline);
   void save_displaced_firmware(const AdmitMigration& request);
+  [[nodiscard]] PairDriver::Callbacks pair_callbacks();
+  [[nodiscard]] Result<SecondaryEndpoint> run_secondary(Session& session,
+                                                        const StartSecondary& request,
+                                                        Clock::time_point deadline);
+  // Posts DomainChanged without a cause. For a domain in a pair, it does so once a second at most.
+  void post_change(VmId vm);
+  // Adds what only this daemon has seen, and libvirt does not report.
+  void complete_observation(DomainObservation& found) const;
   void ping_if_new(const DomainDetails& queried);
   void submit_ping(VmId vm);
   void ping(VmId vm, int attempt);
@@ -166,6 +179,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   BlockJobCache block_jobs;
   SlowAgents slow_agents;
   std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
+  std::mutex deferred_mutex;
+  std::set<VmId> deferred;  // post_change() is about to post their event
   FirmwareStore firmware;
   FirmwareWatch firmware_watch;
   SnapshotStore snapshots;

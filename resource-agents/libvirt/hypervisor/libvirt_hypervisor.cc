@@ -13,6 +13,7 @@
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/guest/diagnostics.h"
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
+#include "resource-agents/libvirt/inventory/brief_pause.h"
 #include "resource-agents/libvirt/inventory/helper_domains.h"
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/operations/migration.h"
@@ -36,7 +37,7 @@ std::string cannot_cancel(VmId vm, const std::string& cause) {
 void LibvirtHypervisor::Core::connect() {
   if (!has_libvirt()) return watch_absence(Clock::now(), std::nullopt);
   status_files = std::make_unique<StatusFileWatcher>(kStatusDirectory, [this](VmId vm) {
-    if (protection.contains(vm)) outbox.post(DomainChanged{vm, StopCause::none});
+    if (protection.contains(vm)) post_change(vm);
   });
   loop = std::make_unique<EventLoop>();
   EventHandlers handlers;
@@ -82,6 +83,7 @@ void LibvirtHypervisor::Core::close() {
     const std::lock_guard lock(log_mutex);
     log_closed = true;
   }
+  if (options.pairs) options.pairs->close();
   status_files.reset();
   calls.close();
   stops.close();
@@ -91,6 +93,9 @@ void LibvirtHypervisor::Core::close() {
 }
 
 void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
+  if (event == VIR_DOMAIN_EVENT_SUSPENDED || event == VIR_DOMAIN_EVENT_RESUMED)
+    return post_change(vm);
+  if (event == VIR_DOMAIN_EVENT_STOPPED) set_pair_role(vm, PairRole::none);
   if (event == VIR_DOMAIN_EVENT_STARTED) signalled.erase(vm);
   if (event == VIR_DOMAIN_EVENT_STARTED) block_jobs.forget(vm);
   if (event == VIR_DOMAIN_EVENT_STARTED && options.domain_started) options.domain_started(vm);
@@ -273,7 +278,7 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
     return;
   }
   DomainObservation found = result.value().observation;
-  block_jobs.add_to(vm, found.devices);
+  complete_observation(found);
   if (describe && !result.value().xml.empty()) {
     found.undeclared = read_undeclared_domain(result.value().xml);
     if (is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
@@ -295,8 +300,7 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
     // This comes first, so that a lost connection fails the listing and raises no false alarm.
     const Status hooked = hook.run(session);
     listing = list_domains(session, agents, {request, protection.all(), options.virt_type});
-    for (DomainObservation& found : listing.reply.domains)
-      block_jobs.add_to(found.vm, found.devices);
+    for (DomainObservation& found : listing.reply.domains) complete_observation(found);
     if (!listing.note.empty()) log(listing.note);
     if (!hooked) add_to_list(listing.reply.facts.problem, hooked.error().message, "; ");
   } else {

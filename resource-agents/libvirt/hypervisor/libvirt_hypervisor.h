@@ -26,6 +26,7 @@
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest/guest_agent.h"
 #include "resource-agents/libvirt/operations/change_carrier.h"
+#include "resource-agents/libvirt/operations/pair_driver.h"
 #include "resource-agents/libvirt/stores/firmware_store.h"
 
 namespace clusterd::libvirt {
@@ -53,6 +54,7 @@ struct LibvirtOptions {
   std::uint64_t diagnostics_size = 256ULL << 20;                    // bytes; 0 disables diagnostics
   FirmwareOptions firmware;
   std::shared_ptr<ChangeCarrier> change_carrier;  // may be null
+  std::shared_ptr<PairDriver> pairs;              // null: no VM can be fault tolerant
   Duration query_timeout{5000};
   Duration list_timeout{20000};
   Duration agent_timeout{3000};  // of the ping that detects a newly connected guest agent
@@ -78,6 +80,8 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
   void finish_migration(const FinishMigration& request) override;
+  void start_secondary(const StartSecondary& request) override;
+  void control_primary(const ControlPrimary& request) override;
   [[nodiscard]] Status admit(const AdmitMigration& request) override;
   void revoke_and_query(const RevokeAndQuery& request) override;
   void query(const QueryDomain& request) override;

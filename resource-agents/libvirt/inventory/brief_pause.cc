@@ -17,6 +17,7 @@ struct BriefPauses {
   std::mutex mutex;
   std::condition_variable ended;
   std::map<VmId, OfVm> vms;
+  std::map<VmId, PairRole> roles;
 };
 
 // It is never destroyed, because detached threads may still use it when the process exits.
@@ -59,10 +60,32 @@ std::uint64_t await_brief_pause(VmId vm) {
   return own.count;
 }
 
+void set_pair_role(VmId vm, PairRole role) {
+  BriefPauses& pauses = brief_pauses();
+  const std::lock_guard lock(pauses.mutex);
+  pauses.roles.erase(vm);
+  if (role != PairRole::none) pauses.roles[vm] = role;
+}
+
+PairRole pair_role(VmId vm) {
+  BriefPauses& pauses = brief_pauses();
+  const std::lock_guard lock(pauses.mutex);
+  return pauses.roles.contains(vm) ? pauses.roles.at(vm) : PairRole::none;
+}
+
 int read_lasting_state(virDomainPtr domain, int* state, int* reason) {
-  return outside_brief_pause(
-      id_of(domain), [&] { return virDomainGetState(domain, state, reason, 0); },
-      [&](int returned) { return returned == 0 && *state == VIR_DOMAIN_PAUSED; });
+  const VmId vm = id_of(domain);
+  int ignored = 0;
+  if (reason == nullptr) reason = &ignored;
+  const auto is_paused = [&](int returned) { return returned == 0 && *state == VIR_DOMAIN_PAUSED; };
+  const auto read = [&] {
+    return outside_brief_pause(
+        vm, [&] { return virDomainGetState(domain, state, reason, 0); }, is_paused);
+  };
+  // libvirt knows the reason for every pause that it has requested itself.
+  return between_checkpoints(vm, read, [&](int returned) {
+    return is_paused(returned) && *reason == VIR_DOMAIN_PAUSED_UNKNOWN;
+  });
 }
 
 }  // namespace clusterd::libvirt

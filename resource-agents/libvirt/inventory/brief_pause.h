@@ -8,6 +8,7 @@
 #include <libvirt/libvirt.h>
 
 #include <cstdint>
+#include <thread>
 
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -44,7 +45,29 @@ template <class Call, class Predicate>
   return result;
 }
 
-// Is virDomainGetState() outside of a BriefPause. `reason` may be null.
+// Record and return the role of the VM's domain in a pair (domain/pair_domain.h). A checkpoint may
+// pause either copy at any time, for a fraction of a second.
+enum class PairRole : std::uint8_t { none, primary, secondary };
+void set_pair_role(VmId vm, PairRole role);
+[[nodiscard]] PairRole pair_role(VmId vm);
+
+// Repeats `call` while `met_pause(result)` is true and the VM is a primary, for at most
+// kLongestBriefPause. Returns the last result. A secondary may stay paused until its takeover,
+// which must not be delayed.
+template <class Call, class Predicate>
+[[nodiscard]] auto between_checkpoints(VmId vm, const Call& call, const Predicate& met_pause) {
+  constexpr Duration kInterval{10};
+  auto result = call();
+  for (Duration waited(0);
+       waited < kLongestBriefPause && pair_role(vm) == PairRole::primary && met_pause(result);
+       waited += kInterval) {
+    std::this_thread::sleep_for(kInterval);
+    result = call();
+  }
+  return result;
+}
+
+// Is virDomainGetState() outside of a BriefPause and of a checkpoint. `reason` may be null.
 [[nodiscard]] int read_lasting_state(virDomainPtr domain, int* state, int* reason);
 
 }  // namespace clusterd::libvirt

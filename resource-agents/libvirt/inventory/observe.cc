@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "clusterd/base/text.h"
+#include "clusterd/domain/pair_domain.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/files/guard_files.h"
@@ -63,6 +64,14 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
     const Status recorded = HookRecords(session.state_dir()).add_qemu_user(*user);
     if (!recorded) return recorded.error();
   }
+  const auto pair = domain::read_pair_metadata(std::string(xml.get()));
+  const PairRole role = !pair                ? PairRole::none
+                        : pair->is_secondary ? PairRole::secondary
+                                             : PairRole::primary;
+  const bool is_new_primary = role == PairRole::primary && pair_role(vm) != role;
+  set_pair_role(vm, role);
+  if (is_new_primary)
+    return describe_active(session, agents, domain);  // it may have met a checkpoint
   const DomainFacts facts = read_domain_facts(xml.get());
   DomainDetails queried;
   // The ID is cached in the handle and may be older than the state. In that case the agent's
@@ -80,6 +89,12 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   }
   if (migrates.value()) queried.observation.external = ExternalMigration::in_progress;
   queried.xml = xml.get();
+  // A secondary runs, but is not active: its output is discarded, and it writes only its copy (F3).
+  if (pair && pair->is_secondary) {
+    queried.observation.state = DomainState::paused_incoming;
+    queried.agent_connected = false;
+    return Reply(queried);
+  }
   // Without an ID, the domain has just stopped, and libvirt may have described an older definition.
   if (queried.xml.find(" id='") < queried.xml.find('>')) {
     queried.observation.machine = facts.machine;
@@ -155,6 +170,12 @@ Status read_capabilities_of(Session& session, const std::string& virt_type, Host
   const auto host = session.capabilities_xml();
   if (!host) return host.error();
   read_capabilities(host.value(), facts);
+  // It fails on a host without an emulator for its own architecture. The version is then unknown.
+  unsigned long version = 0;
+  session.count("virConnectGetVersion");
+  if (virConnectGetVersion(session.connection(), &version) == 0) {
+    facts.qemu_version = static_cast<std::uint32_t>(version);
+  }
   const Text domains(session.call("virConnectGetDomainCapabilities", [&] {
     return virConnectGetDomainCapabilities(session.connection(), nullptr, nullptr, nullptr,
                                            virt_type.c_str(), 0);

@@ -5,6 +5,7 @@
 #include <sstream>
 #include <utility>
 
+#include "clusterd/domain/pair_domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/files/guard_files.h"
@@ -21,6 +22,7 @@ Result<std::optional<ObservedDevices>> devices_in(const char* xml, const std::st
   if (!document.load_string(xml) || !document.child("domain")) {
     return Error{origin + " is not valid domain XML"};
   }
+  domain::show_declared_disks(document.child("domain"));
   return std::optional(ObservedDevices{domain::read_running_devices(document.child("domain")),
                                        saved, read_domain_facts(xml).started_by});
 }

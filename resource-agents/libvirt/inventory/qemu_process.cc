@@ -25,7 +25,8 @@ std::optional<RecordedDomain> recorded_domain(const std::string& name,
   const auto socket = status.select_node(
       "domain/devices/channel[@type='unix'][target/@name='org.qemu.guest_agent.0']/source/@path");
   return RecordedDomain{VmId{*uuid}, name, status.attribute("pid").as_int(),
-                        socket.attribute().value()};
+                        socket.attribute().value(),
+                        status.child("libDir").attribute("path").value()};
 }
 
 Result<std::vector<RecordedDomain>> recorded_domains(const std::string& directory) {

@@ -19,6 +19,9 @@ struct RecordedDomain {
   std::string name;
   pid_t pid = 0;               // its process may have ended, and the pid may have been reused
   std::string agent_socket{};  // on which QEMU offers the guest agent's channel; empty: none
+  // libvirt has made it for this run. QEMU may create files there, whatever its user and its
+  // AppArmor profile are.
+  std::string directory{};
 };
 
 // Returns the domain `name`, or nullopt if it has no valid status file.

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/domain/pair_domain.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/os/migration_ports.h"
 #include "resource-agents/libvirt/files/external_migration.h"
@@ -106,6 +107,35 @@ Status transfer_guest(Session& session, const OperationContext& context,
   });
 }
 
+Status end_primary(Session& session, const OperationContext& context, VmId vm) {
+  const Domain domain = find_domain(session, vm);
+  if (!domain) return last_error("cannot find the domain");
+  if (context.pairs == nullptr) return Error{"this daemon does not support fault tolerance"};
+  return context.pairs->end_primary(vm, virDomainGetName(domain.get()));
+}
+
+// Returns the error, or an empty string. A secondary that cannot take over is destroyed. If only
+// libvirt fails, it still counts as incoming, and the next attempt completes the takeover.
+std::string take_over(Session& session, PairDriver& pairs, virDomainPtr domain,
+                      const std::string& xml) {
+  auto metadata = domain::read_pair_metadata(xml);
+  const Status done = metadata
+                          ? pairs.take_over(session, id_of(domain), virDomainGetName(domain), xml)
+                          : Error{"the domain is not a secondary"};
+  if (!done) {
+    session.call("virDomainDestroyFlags",
+                 [&] { return virDomainDestroyFlags(domain, VIR_DOMAIN_DESTROY_DEFAULT); });
+    return done.error().message;
+  }
+  metadata->is_secondary = false;
+  const int recorded = session.call("virDomainSetMetadata", [&] {
+    return virDomainSetMetadata(domain, VIR_DOMAIN_METADATA_ELEMENT,
+                                domain::pair_element(*metadata).c_str(), domain::kPairPrefix,
+                                domain::kPairNamespace, VIR_DOMAIN_AFFECT_LIVE);
+  });
+  return recorded < 0 ? last_error("cannot record the takeover").message : "";
+}
+
 // Other jobs, such as a backup, belong to other clients and must not be aborted.
 bool is_migrating_out(Session& session, virDomainPtr domain) {
   const auto job = job_of(session, domain);
@@ -167,7 +197,8 @@ VmOperationEnded perform_migration(Session& session, const OperationContext& con
     ended.detail = connected.error().message;
     return ended;
   }
-  const Status copied = transfer_guest(session, context, request);
+  const Status copied = request.hands_over ? end_primary(session, context, request.vm)
+                                           : transfer_guest(session, context, request);
   if (!copied) ended.detail = copied.error().message;
   // The source can stay paused for the migration (`paused_incoming`) shortly after the call.
   for (;;) {
@@ -177,8 +208,11 @@ VmOperationEnded perform_migration(Session& session, const OperationContext& con
       return ended;
     }
     ended.state = queried.value().observation.state;
-    if (ended.state != DomainState::paused_incoming) break;
-    if (context.ticket.claimed() || !context.stops.pause(kMigrationPollInterval)) return ended;
+    // libvirt notices the end of a primary a moment later.
+    const bool is_ending = request.hands_over && copied && ended.state != DomainState::absent;
+    if (ended.state != DomainState::paused_incoming && !is_ending) break;
+    const auto pause = is_ending ? kMigrationPollInterval / 10 : kMigrationPollInterval;
+    if (context.ticket.claimed() || !context.stops.pause(pause)) return ended;
   }
   const bool gone = ended.state == DomainState::absent;
   ended.outcome = copied && gone ? Outcome::done : Outcome::failed_without_effect;
@@ -262,6 +296,9 @@ VmOperationEnded perform_migration_finish(Session& session, const OperationConte
       if (virDomainResume(domain.get()) < 0) {
         ended.detail = last_error("cannot resume the guest on the target").message;
       }
+      queried = query_vm(session, context.agents, request.vm);
+    } else if (is(DomainState::paused_incoming) && request.takes_over && context.pairs != nullptr) {
+      ended.detail = take_over(session, *context.pairs, domain.get(), queried.value().xml);
       queried = query_vm(session, context.agents, request.vm);
     } else if (is(DomainState::paused_incoming)) {
       session.count("virDomainDestroyFlags");

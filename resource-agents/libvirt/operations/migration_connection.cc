@@ -27,7 +27,7 @@ Result<std::string> run_ss(const char* option, const std::string& filter) {
 
 }  // namespace
 
-Result<bool> close_migration_connections(pid_t qemu) {
+Result<bool> close_migration_connections(pid_t qemu, Connections which) {
   // Without a range, QEMU's connections to its storage would be closed too.
   const MigrationPorts range = read_migration_ports();
   const std::string ports = fmt::format("dport >= :{} and dport <= :{}", range.min, range.max);
@@ -42,7 +42,8 @@ Result<bool> close_migration_connections(pid_t qemu) {
     std::string local;
     std::string peer;
     if (!(std::istringstream(line) >> unread >> unacknowledged >> local >> peer)) continue;
-    if (unacknowledged == 0 || line.find(owner) == std::string::npos) continue;
+    if ((unacknowledged == 0 && which != Connections::all) || line.find(owner) == std::string::npos)
+      continue;
     const auto closed =
         run_ss("--kill", fmt::format("{} and src {} and dst {}", ports, local, peer));
     if (!closed) return closed.error();

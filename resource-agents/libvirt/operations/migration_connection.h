@@ -9,9 +9,12 @@
 
 namespace clusterd::libvirt {
 
-// Closes each connection of the process `qemu` that leads to a port in this host's migration
-// range and has unacknowledged data. Returns whether there was one. Fails if `ss` from iproute2
+enum class Connections { with_unacknowledged_data, all };
+
+// Closes the selected connections of the process `qemu` that lead to a port in this host's
+// migration range. Returns whether there was one. Fails if `ss` from iproute2
 // fails, or if the kernel does not close the connection. Blocks, so call it on a worker thread.
-[[nodiscard]] Result<bool> close_migration_connections(pid_t qemu);
+[[nodiscard]] Result<bool> close_migration_connections(
+    pid_t qemu, Connections which = Connections::with_unacknowledged_data);
 
 }  // namespace clusterd::libvirt

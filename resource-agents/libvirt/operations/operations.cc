@@ -12,6 +12,7 @@
 #include <string_view>
 #include <system_error>
 
+#include "clusterd/domain/pair_domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/connection/pool_volumes.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
@@ -110,15 +111,17 @@ Status remove_stale_overlays(Session& session, const OperationContext& context, 
   return ok_status();
 }
 
-VmOperationEnded stop_ended(const DispatchStop& request, const Result<DomainDetails>& queried,
-                            const std::string& detail) {
+VmOperationEnded stop_ended(const OperationContext& context, const DispatchStop& request,
+                            const Result<DomainDetails>& queried, const std::string& detail) {
   VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, detail};
   if (!queried) {
     ended.detail += (detail.empty() ? "" : "; ") + queried.error().message;
     return ended;
   }
   ended.state = queried.value().observation.state;
-  if (ended.state == DomainState::absent) ended.outcome = Outcome::done;
+  if (ended.state != DomainState::absent) return ended;
+  ended.outcome = Outcome::done;
+  if (context.pairs != nullptr) context.pairs->on_stopped(request.vm);
   return ended;
 }
 
@@ -214,9 +217,18 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
     xml = prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation,
                                            request.reports_panics});
   }
+  if (xml && !request.replicated_disk.empty()) {
+    xml = domain::primary_domain(xml.value(), request.replicated_disk);
+  }
   if (!xml) {
     return resolve_failed_start(session, context, request, StartError::invalid_definition,
                                 xml.error().message);
+  }
+  if (request.removes_copies && context.pairs != nullptr) {
+    if (const Status gone = context.pairs->remove_copies(session, request.vm, xml.value()); !gone) {
+      return resolve_failed_start(session, context, request, StartError::storage_unavailable,
+                                  gone.error().message);
+    }
   }
   const Status restored = restore_firmware(session, context, request, xml.value());
   xml = restored ? context.firmware.select_variables(request.name, xml.value(), request.firmware)
@@ -275,9 +287,12 @@ VmOperationEnded perform_stop(Session& session, const OperationContext& context,
     return {request.op, request.vm, Outcome::unknown, DomainState::absent,
             connected.error().message};
   }
+  if (context.pairs != nullptr && request.shutdown_timeout > Duration(0)) {
+    context.pairs->await_disconnection(request.vm);
+  }
   const auto first = query_vm(session, context.agents, request.vm);
   if (first && first.value().observation.state == DomainState::absent) {
-    return stop_ended(request, first, "");
+    return stop_ended(context, request, first, "");
   }
   // A paused or crashed guest cannot shut down, so waiting would only prolong the outage.
   const bool cannot_shut_down = first && first.value().observation.state != DomainState::running;
@@ -294,14 +309,17 @@ VmOperationEnded perform_stop(Session& session, const OperationContext& context,
     return {request.op, request.vm, Outcome::unknown, DomainState::absent, still.error().message};
   }
   if (const Domain domain = find_domain(session, request.vm)) {
-    const Status killed = request.kill ? kill_hung_qemu(domain.get()) : ok_status();
+    // A secondary has nothing to save, and may not exit while it waits for its primary.
+    const auto pair = first ? domain::read_pair_metadata(first.value().xml) : std::nullopt;
+    const Status killed =
+        request.kill || (pair && pair->is_secondary) ? kill_hung_qemu(domain.get()) : ok_status();
     if (!killed) detail = killed.error().message;
     const int destroyed = session.call("virDomainDestroyFlags", [&] {
       return virDomainDestroyFlags(domain.get(), VIR_DOMAIN_DESTROY_DEFAULT);
     });
     if (destroyed < 0) detail = last_error("cannot destroy the domain").message;
   }
-  return stop_ended(request, query_vm(session, context.agents, request.vm), detail);
+  return stop_ended(context, request, query_vm(session, context.agents, request.vm), detail);
 }
 
 }  // namespace clusterd::libvirt

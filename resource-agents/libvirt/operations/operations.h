@@ -5,6 +5,7 @@
 #include "resource-agents/libvirt/connection/shared_state.h"
 #include "resource-agents/libvirt/connection/worker_pool.h"
 #include "resource-agents/libvirt/files/guard_files.h"
+#include "resource-agents/libvirt/operations/pair_driver.h"
 #include "resource-agents/libvirt/stores/firmware_store.h"
 #include "resource-agents/libvirt/stores/snapshot_store.h"
 
@@ -17,6 +18,7 @@ struct OperationContext {
   const Ticket& ticket;  // once it is claimed, the deadline has passed and no new step may begin
   FirmwareStore& firmware;
   SnapshotStore& snapshots;
+  PairDriver* pairs = nullptr;
 };
 
 // Restores the firmware state, issues a grant, which lets the start pass the libvirt hook, creates

@@ -106,6 +106,7 @@ TEST_CASE("json: a status has the documented shape") {
   report.vms[0].hold.emplace();
   report.vms[0].firmware.emplace();
   report.vms[0].snapshots.emplace();
+  report.vms[0].fault_tolerance.emplace();
   report.vms[0].definition.drift.emplace_back();
   report.undeclared.resize(1);
   report.operations.resize(1);

@@ -62,6 +62,7 @@ std::vector<Event> sample_events() {
       ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},
+      ReportPair{vm, op, PairStatus::failed, "a checkpoint has failed"},
       LoadSampled{Duration(9000), Duration(70), Duration(5), {{vm, {Duration(800), 4096}}}},
       WallClockRead{ClusterTime{9000}, Instant(Duration(70))},
       CertificatesRead{{{"/etc/pki/CA/cacert.pem", std::nullopt}}},

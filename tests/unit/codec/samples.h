@@ -6,6 +6,7 @@
 
 #include "clusterd/model/message.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "tests/support/cluster_builder.h"
 
 namespace clusterd::test {
@@ -166,6 +167,14 @@ inline std::vector<Message> sample_satellite_messages(const NodeBoot& host, cons
           sample_of(ReportSatellites{{host.node}, {NodeId(9)}, op}), relayed};
 }
 
+inline std::vector<Message> sample_pair_messages(VmId vm, const NodeBoot& host, const OpId& op) {
+  const SecondaryEndpoint endpoint{49214, 49213, FirmwareKeyId(5), Ciphertext("sealed")};
+  return {sample_of(AddSecondary{vm, Generation(6), host}),
+          sample_of(VoidSecondary{vm, op, notice::secondary_not_declared()}),
+          sample_of(TakeOver{vm, op}),
+          sample_of(ReportPair{vm, op, PairStatus::listening, "", endpoint, {1, 2, 300, 480}})};
+}
+
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
   const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
@@ -245,7 +254,8 @@ inline std::vector<Message> sample_messages() {
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
       sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}})};
   for (const auto& more : {sample_guest_messages(vm, op), sample_site_messages(vm, op),
-                           sample_volume_messages(host, op), sample_satellite_messages(host, op)}) {
+                           sample_volume_messages(host, op), sample_satellite_messages(host, op),
+                           sample_pair_messages(vm, host, op)}) {
     messages.insert(messages.end(), more.begin(), more.end());
   }
   return messages;

@@ -66,6 +66,8 @@ struct BenchHypervisor final : Hypervisor {
   void resume(const ResumeGuest&) override {}
   void unblock(const UnblockLibvirt&) override {}
   void reconfigure(const DispatchReconfiguration&) override {}
+  void start_secondary(const StartSecondary&) override {}
+  void control_primary(const ControlPrimary&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}
   void finish_migration(const FinishMigration&) override {}

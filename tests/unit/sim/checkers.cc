@@ -52,6 +52,28 @@ struct Bench {
 
 }  // namespace
 
+TEST_CASE("checkers: F1 and F2 catch a takeover that would lose what a client has seen") {
+  Bench bench;
+  IncomingMigration secondary{.is_secondary = true, .synchronized = true};
+  bench.checkers.on_takeover(bench.host(2), vm_id(1), secondary);
+  REQUIRE(bench.rule().empty());
+  const std::string fault = GENERATE("primary", "unsynchronized", "stale");
+  if (fault == "primary") bench.env.world.domain_active(bench.host(1), vm_id(1), {});
+  secondary.synchronized = fault != "unsynchronized";
+  secondary.stale = fault == "stale";
+  bench.checkers.on_takeover(bench.host(2), vm_id(1), secondary);
+  CHECK(bench.rule() == (fault == "stale" ? "F2" : "F1"));
+}
+
+TEST_CASE("checkers: F2 catches a primary that leaves a valid secondary") {
+  Bench bench;
+  const OpId id{Epoch(1), LogIndex(4)};
+  bench.state.vms[vm_id(1)].fault_tolerance.emplace().secondary = {
+      .id = id, .phase = SecondaryPhase::synchronized};
+  bench.checkers.on_disconnect(bench.host(1), vm_id(1), {id, NodeId(2)});
+  CHECK(bench.rule() == "F2");
+}
+
 TEST_CASE("checkers: R36 catches an evacuation that stops a VM") {
   Bench bench;
   bench.checkers.on_stop(

@@ -20,6 +20,7 @@
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/known_disks.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
@@ -68,6 +69,7 @@ void apply_declaration(ClusterState& state, const std::string& name,
                 ? policy.size
                 : larger_size(has_known_size ? possible_size(vm) : vm.size, policy.size);
   update_resource_list(state.config, declaration, vm);
+  declare_fault_tolerance(vm, policy.fault_tolerant);
   // It also keeps its disks. A start in progress may use either the old or the new XML.
   const auto disks = exclusive_disks(domain.devices);
   if ((vm.holders.empty() && !vm.hold) || vm.definition.disks.empty()) vm.definition.disks = disks;

@@ -158,6 +158,7 @@ class OperatorCheck {
       case verify:
       case create_volume:
       case delete_volume:
+      case protect:
         break;
     }
     return check_role(principal_, Role::administrator);

@@ -54,6 +54,9 @@ class VmRemovals {
     if (!was.preemptible && is.preemptible) {
       add_policy("preemptible", notice::removal_guarantee(name_));
     }
+    if (was.fault_tolerant && !is.fault_tolerant) {
+      add_policy("fault_tolerant", notice::removal_fault_tolerance(name_));
+    }
     compare_health(was.health, is.health);
     for (const std::string& resource : was.resources) {
       if (std::ranges::count(is.resources, resource) != 0) continue;

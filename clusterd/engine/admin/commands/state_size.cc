@@ -46,6 +46,8 @@ constexpr std::size_t kAcknowledgementAllowance =
 // A Mirror with its name, its task, the settings of a copy that is being moved, and two
 // explanations of a failure for each copy.
 constexpr std::size_t kMirrorAllowance = 2048 + kTaskAllowance + 4 * kMirrorProblemLimit;
+// A FaultTolerance with its task and a problem, and the compressed XML of its run.
+constexpr std::size_t kPairAllowance = 2048 + kTaskAllowance + limits::kDetail + 16 * 1024;
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 // The nodes are assumed to reach at most this many different conclusions about a VM's readiness.
@@ -101,10 +103,21 @@ std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) 
   return size;
 }
 
+// Release 0.1.0 must get the same result, and does not know the members of later levels.
+std::size_t declaration_size(const VmDeclaration& vm) {
+  CountingSink counter;
+  LevelSink sink(counter, 2U);
+  write(sink, vm);
+  return counter.total;
+}
+
 // Returns the contribution of one VM to DeclaredSize::bytes and DeclaredSize::per_node.
 std::pair<std::size_t, std::size_t> size_of_vm(const Configuration& config, const std::string& name,
                                                const VmDeclaration& vm) {
   std::size_t bytes = 2 * name.size() + repeated_size(config, vm);
+  if (const bool* pair = effective_value(config, vm, &VmPolicy::fault_tolerant); pair && *pair) {
+    bytes += kPairAllowance;
+  }
   std::size_t needs = vm.domain.needs.size();
   for (const auto& [key, device] : vm.domain.devices) {
     needs += device.needs.size();
@@ -124,8 +137,8 @@ DeclaredSize declared_size(const Configuration& config) {
     const std::pair<std::size_t, std::size_t> none;
     const auto before = old == nullptr ? none : size_of_vm(config, name, *old);
     const auto after = now == nullptr ? none : size_of_vm(config, name, *now);
-    if (old != nullptr) size.encoded -= encoded_size(name) + encoded_size(*old);
-    if (now != nullptr) size.encoded += encoded_size(name) + encoded_size(*now);
+    if (old != nullptr) size.encoded -= encoded_size(name) + declaration_size(*old);
+    if (now != nullptr) size.encoded += encoded_size(name) + declaration_size(*now);
     size.bytes += after.first - before.first;
     size.per_node += after.second - before.second;
   });

@@ -17,6 +17,7 @@
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/known_disks.h"
+#include "clusterd/engine/vm/fault_tolerance/declaration_checks.h"
 #include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
@@ -246,6 +247,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_replaced_disks(state, result.next));
   append(check_resources_in_use(state, result.next));
   append(check_mirror_changes(state, result.next));
+  append(check_fault_tolerance(state, result.next));
   append(check_volumes(state, change, result.next));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));

@@ -16,6 +16,7 @@
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
+#include "clusterd/engine/placement/secondaries/pair_status.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
@@ -278,6 +279,7 @@ void add_vm_risks(const ClusterState& state, const VmReport& vm, ClusterTime now
   if (vm.state == VmStatus::running && vm.health == Health::unknown && !is_daemon_restarting()) {
     alarms.push_back(notice::alarm_vm_health_unknown(vm.name, vm.reason));
   }
+  if (auto alarm = fault_tolerance_alarm(vm)) alarms.push_back(std::move(*alarm));
   if (vm.rto && vm.downtime && vm.downtime->total() > *vm.rto) {
     alarms.push_back(notice::alarm_rto_at_risk(vm.name, vm.downtime->total(), vm.rto));
   }

@@ -16,12 +16,15 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/copy_progress.h"
 #include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/engine/placement/secondaries/apply_secondaries.h"
+#include "clusterd/engine/placement/secondaries/pair_status.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/disks/storage_health.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/lifecycle/fence_exit.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -204,6 +207,7 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
       return {VmStatus::stopping, cause};
     case VmOpKind::migrate:
     case VmOpKind::migrate_finish:
+      if (is_takeover(vm)) return {VmStatus::migrating, describe_secondary(state, vm)};
       return {VmStatus::migrating,
               notice::vm_migrating_to(node_name(state, operation.migration->target.node), cause)};
     case VmOpKind::restore:
@@ -300,6 +304,7 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   }
   if (vm.guest_off) return {VmStatus::stopped, notice::vm_shut_down_by_guest(vm.name)};
   if (auto blocker = start_blocker(state)) return {VmStatus::pending, blocker};
+  if (secondary_of(vm) != nullptr) return {VmStatus::pending, describe_secondary(state, vm)};
   if (auto missing = missing_report(state, id, vm)) return {VmStatus::pending, missing};
   if (auto blocker = plan_blocker(state, id)) return {VmStatus::pending, blocker};
   if (is_restore_active(state, id)) return {VmStatus::pending, std::nullopt};
@@ -458,7 +463,10 @@ std::optional<Notice> join_reasons(std::optional<Notice> first, std::optional<No
 }
 
 Notice operation_cause(const ClusterState& state, const VmState& vm, const VmOperation& operation) {
-  if (operation.kind == VmOpKind::migrate_cleanup) return notice::cause_migration_failed();
+  if (operation.kind == VmOpKind::migrate_cleanup) {
+    const auto& pair = vm.fault_tolerance;
+    return pair && pair->problem ? *pair->problem : notice::cause_migration_failed();
+  }
   if (operation.cause == Cause::node_lost && vm.last_host) {
     return notice::cause_node_lost(node_name(state, vm.last_host->node));
   }
@@ -522,6 +530,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report_lost_storage(state, id, outlook, now, report);
   report_manual_fence(state, vm, report);
   report_lost_mirror_peer(state, id, now, report);
+  report.fault_tolerance = report_fault_tolerance(state, id, outlook.plan, now);
   return report;
 }
 

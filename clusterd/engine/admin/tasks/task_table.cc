@@ -12,6 +12,7 @@
 #include "clusterd/engine/data/sites/operation_tasks.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/migration/migration_tasks.h"
+#include "clusterd/engine/placement/secondaries/apply_secondaries.h"
 #include "clusterd/engine/vm/mirrors/mirror_tasks.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/volumes/volume_jobs.h"
@@ -93,6 +94,8 @@ const TaskType& type_of(TaskKind kind) {
     case create_volume:
     case delete_volume:
       return kVolumeTask;
+    case protect:
+      return kProtectTask;
     case drain:
       break;
   }

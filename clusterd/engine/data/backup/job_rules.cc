@@ -11,10 +11,12 @@
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_server.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/reconfigure.h"
 
 namespace clusterd {
@@ -171,6 +173,9 @@ std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& 
   const auto vm = state.vms.find(*task.vm);
   if (vm == state.vms.end() || vm->second.tombstone) {
     return notice::unknown_vm(subject_of(state, task));
+  }
+  if ((task.kind == backup || task.kind == snapshot) && is_fault_tolerant(vm->second)) {
+    return notice::fault_tolerance_excludes_disk_jobs(vm->second.name);
   }
   return std::nullopt;
 }

@@ -88,6 +88,7 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::restore_failed:
     case EventKind::site:
     case EventKind::condition:
+    case EventKind::fault_tolerance:
       return true;
   }
   return true;

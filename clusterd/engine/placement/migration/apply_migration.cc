@@ -10,11 +10,13 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/room.h"
 #include "clusterd/notices/vm.h"
@@ -132,6 +134,7 @@ void leave_source(ClusterState& state, VmId id, VmState& vm, const NodeBoot& sou
     copy->second.agent = false;
     vm.generation = vm.generation.next();  // invalidates earlier queries (R7)
     vm.operation = second_phase(state, vm, next);
+    if (next == VmOpKind::migrate_finish) follow_handover(state, vm);
   }
   release_holder(state, id, source);
 }
@@ -140,7 +143,9 @@ void close_transfer(ClusterState& state, const VmOperationResult& body, VmState&
                     const NodeBoot& source) {
   if (body.state != DomainState::absent) return stay_on_source(state, body, vm, source);
   const bool departed = vm.hold && vm.hold->source == source.node;
-  const bool copied = body.outcome == Outcome::done && !departed;
+  // However a primary has ended, its secondary has all that a client has seen (F1).
+  const bool continues = synchronized_secondary(vm) && body.cause != StopCause::guest_shutdown;
+  const bool copied = (is_replicable(vm) ? continues : body.outcome == Outcome::done) && !departed;
   if (!copied && body.cause == StopCause::guest_shutdown) {
     on_guest_shutdown(state, body.vm, vm, source.node, notice::migration_guest_off(vm.name));
   } else if (!copied && !vm.hold) {
@@ -152,8 +157,24 @@ void close_transfer(ClusterState& state, const VmOperationResult& body, VmState&
                copied ? VmOpKind::migrate_finish : VmOpKind::migrate_cleanup);
 }
 
+// Ends a takeover that no migration has preceded.
+void close_takeover(ClusterState& state, const VmOperationResult& body, VmState& vm,
+                    const NodeBoot& host) {
+  const std::string node = node_name(state, host.node);
+  vm.operation.reset();
+  if (body.state == DomainState::absent) {
+    record(state, EventKind::vm_failed, host.node, body.vm,
+           notice::takeover_failed(vm.name, node, result_reason(body)));
+    return release_holder(state, body.vm, host);
+  }
+  observe_domain_state(state, body.vm, vm, host, body.state);
+  record(state, EventKind::fault_tolerance, host.node, body.vm,
+         notice::takeover_completed(vm.name, node));
+}
+
 void close_finish(ClusterState& state, const VmOperationResult& body, VmState& vm,
                   const NodeBoot& target) {
+  if (is_takeover(vm)) return close_takeover(state, body, vm, target);
   const VmOperation operation = *std::exchange(vm.operation, std::nullopt);
   if (body.state == DomainState::absent) {
     if (!vm.hold) {
@@ -238,6 +259,7 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
       entry, VmOpKind::migrate, body.from, body.cause,
       vm_storage().timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
+  follow_handover(state, vm);
   open_task(state, TaskKind::migration, vm.name, body.vm);
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);
@@ -302,7 +324,9 @@ bool abort_migration(ClusterState& state, VmId id, VmState& vm, const NodeBoot& 
       if (migrates_to(*vm.operation, dead)) {
         vm.holders.erase(dead);  // the transfer will fail, and the source will report that
       } else {
-        leave_source(state, id, vm, dead, VmOpKind::migrate_cleanup);
+        leave_source(state, id, vm, dead,
+                     synchronized_secondary(vm) != nullptr ? VmOpKind::migrate_finish
+                                                           : VmOpKind::migrate_cleanup);
       }
       return true;
     case VmOpKind::migrate_cleanup:

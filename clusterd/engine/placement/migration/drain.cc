@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
@@ -167,7 +168,8 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     planned.insert(relocation.vm);
     const std::string& vm = state.vms.at(relocation.vm).name;
     const auto* none = std::get_if<NoCandidate>(&relocation.result);
-    if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm))) {
+    if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm)) &&
+        !awaits_secondary(state, relocation, now)) {
       // A stale copy on the target is removed without an operator, so the drain keeps waiting.
       blocked = blocked || std::ranges::any_of(none->excluded, [](const Exclusion& one) {
                   return one.kind != ExclusionKind::migration;

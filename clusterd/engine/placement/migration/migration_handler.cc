@@ -74,7 +74,7 @@ void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperat
   if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline &&
       vm_storage().may_resume_on(state, arrived, context.self().node)) {
     context.emit(FinishMigration{operation.id, vm, start_timeout(state, arrived),
-                                 arrived.disks.changed_blocks});
+                                 arrived.disks.changed_blocks, is_replicable(arrived)});
   } else {
     context.emit(DispatchStop{operation.id, vm, Duration(0), context.timers().destroy_timeout});
   }
@@ -133,8 +133,9 @@ void MigrationHandler::dispatch(StepContext& context, const VmId& id, const VmSt
   }
   // The guest is paused until migrate_finish runs, so that phase waits for no acknowledgement. This
   // is safe: all members have known the target as a holder since before the copy began, and the
-  // guest is gone from the source.
-  if (operation.kind != VmOpKind::migrate_finish && !context.may_begin(operation.id)) return;
+  // guest is gone from the source. A secondary may have become a holder only now (F1).
+  const bool is_urgent = operation.kind == VmOpKind::migrate_finish && !is_replicable(vm);
+  if (!is_urgent && !context.may_begin(operation.id)) return;
   if (operation.kind == VmOpKind::migrate) return admit(context, id, operation);
   if (begun) return;
   if (operation.kind != VmOpKind::migrate_cleanup && view_blocker(context.state())) return;
@@ -160,15 +161,12 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   LocalVmOperation& local = executor_.begin(context, id, operation);
   const bool this_daemon = operation.executor_incarnation == context.self().incarnation;
   if (!blocker && context.begin_once(operation.id) && this_daemon) {
-    const NodeDeclaration* declaration = node_declaration(state, target);
-    const bool has_address = declaration != nullptr && !declaration->address.empty();
     MigrationSettings settings = state.config.cluster.migration;
     settings.timeout = migration_timeout(state, vm);
     local.cancel_at = context.now() + settings.timeout;
     context.wake_at(local.cancel_at);
-    context.emit(DispatchMigration{operation.id, id, target,
-                                   has_address ? declaration->address : node_name(state, target),
-                                   settings, tracks_changes(state, id)});
+    context.emit(DispatchMigration{operation.id, id, target, migration_address(state, target),
+                                   settings, tracks_changes(state, id), is_replicable(vm)});
     return;
   }
   // An earlier daemon may have begun the copy. RevokeAndQuery ends it before the query.

@@ -99,21 +99,28 @@ PackingModel::PackingModel(const ClusterState& state, ClusterTime now, ModelUse 
   for (const auto& [id, node] : state.nodes) {
     hosts.emplace_back(state, id, use == ModelUse::proof ? std::max(now, node.settle_until) : now);
   }
-  read_nodes(state, hosts);
+  read_nodes(state, hosts, use);
   read_partitions(state, rules);
   read_kinds(state, hosts, purpose_of(use), rules);
   read_vms(state, hosts, now, use, rules, planned);
   for (Index vm = 0; vm < vms_.size(); ++vm) add_to_nodes(vm);
 }
 
-void PackingModel::read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts) {
+void PackingModel::read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts,
+                              ModelUse use) {
   nodes_.reserve(hosts.size());
   for (const PlacementNode& host : hosts) {
     const NodeState& node = *host.state;
     ModelNode one;
     one.id = host.id;
     one.online = !host.excluded;
-    const NodeCapacity offer = offer_of(state, node);
+    NodeCapacity offer = offer_of(state, node);
+    Resources secondaries = secondaries_on(state, host.id);  // the search never moves them
+    // A proof restarts a VM that would take over, so only the memory of the checkpoints is lost.
+    if (use == ModelUse::proof) secondaries = {secondaries.memory / 2, 0};
+    offer.memory = saturating_sub(offer.memory, secondaries.memory);
+    offer.vcpus = saturating_sub(offer.vcpus, secondaries.vcpus);
+    offer.degraded_memory = saturating_sub(offer.degraded_memory, secondaries.memory);
     one.offer = {std::min(offer.memory, kHugeSize - 1), std::min(offer.vcpus, kHugeSize - 1)};
     one.degraded_memory = std::min(offer.degraded_memory, kHugeSize - 1);
     nodes_.push_back(std::move(one));

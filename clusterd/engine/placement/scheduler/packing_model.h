@@ -158,7 +158,7 @@ class PackingModel {
   };
   static constexpr Index kNone = std::numeric_limits<Index>::max();
 
-  void read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts);
+  void read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts, ModelUse use);
   void read_partitions(const ClusterState& state, const PackingRules& rules);
   void read_kinds(const ClusterState& state, const std::vector<PlacementNode>& hosts,
                   NodePurpose purpose, const PackingRules& rules);

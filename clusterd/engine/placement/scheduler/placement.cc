@@ -15,6 +15,7 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
@@ -34,6 +35,7 @@ std::optional<PlacementRequest> make_request(const PlacementInput& input,
   auto rules = known == input.state.vms.end() ? std::nullopt : resolved(input.state, known->second);
   if (!rules) return std::nullopt;
   rules->size = size_on_target(known->second, *rules, demand.cause);
+  if (demand.purpose == NodePurpose::secondary) rules->size = secondary_size(known->second.size);
   return PlacementRequest{.demand = demand,
                           .state = &known->second,
                           .rules = std::move(*rules),
@@ -128,6 +130,7 @@ NodeCapacity room_for(const PlacementInput& input, const PlacementGroup& group, 
                       NodeCapacity capacity) {
   for (const PlacementRequest& member : group.members) {
     if (may_be_active_on(input.state, *member.state, node)) capacity.give_back(member.state->size);
+    capacity.give_back(secondary_usage(*member.state, node));
   }
   return capacity;
 }
@@ -310,6 +313,7 @@ class Plan {
       if (!node.loss) continue;
       for (const auto& [id, vm] : state_.vms.on(node_id)) {
         const auto host = lost_holder(state_, vm);
+        if (synchronized_secondary(vm) != nullptr) continue;  // it has its room already
         if (!host || !should_run(vm) || !seen.insert(id).second) continue;
         auto one = make_request(input_, {.vm = id, .cause = Cause::node_lost});
         if (!one) continue;

@@ -178,7 +178,7 @@ std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& i
                                         const VmState& vm, ClusterTime now,
                                         std::optional<ClusterTime>& next) {
   if (!should_run(vm) || !vm.holders.empty() || missing_report(state, id, vm)) return std::nullopt;
-  if (disk_blocker(state, id, vm)) return std::nullopt;
+  if (disk_blocker(state, id, vm) || secondary_of(vm) != nullptr) return std::nullopt;
   StartDemand wanted;
   wanted.vm = id;
   wanted.cause = vm.next_cause;

@@ -26,7 +26,9 @@ std::vector<PackingSize> node_capacities(const PlacementInput& input) {
   std::vector<PackingSize> capacities;
   for (const PlacementNode& node : input.nodes) {
     const NodeCapacity capacity = input.capacity.of(node.id);
-    capacities.push_back(layout_size(capacity.memory, capacity.vcpus));
+    const Resources fixed = secondaries_on(input.state, node.id);  // they are no items
+    capacities.push_back(layout_size(saturating_sub(capacity.memory, fixed.memory),
+                                     saturating_sub(capacity.vcpus, fixed.vcpus)));
   }
   return capacities;
 }
@@ -70,7 +72,7 @@ bool RoomModel::is_progressing(const VmOperation& operation) const {
 // A failed migration only delays the VM, so that the room made so far is not given away meanwhile.
 bool RoomModel::is_movable(const VmId& id, const VmState& vm) const {
   const ClusterState& state = input_.state;
-  if (!should_run(vm) || vm.restart_requested || vm.hold) return false;
+  if (!should_run(vm) || vm.restart_requested || vm.hold || is_replicable(vm)) return false;
   if (vm.stale_target && !is_progressing(*vm.stale_target)) return false;
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return false;

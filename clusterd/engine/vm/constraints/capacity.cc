@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/config/resolve.h"
 
 namespace clusterd {
@@ -21,6 +22,7 @@ NodeCapacity used_capacity(const ClusterState& state, NodeId id, const NodeState
   const VmUsage usage = state.vms.usage(id);
   capacity.memory_used = usage.memory;
   capacity.vcpus_used = usage.vcpus;
+  capacity.take(secondaries_on(state, id));
   const bool has_dead_holder = std::ranges::any_of(holders, [&](const auto& holder) {
     return holder.first.node == id && node.dead.contains(holder.first.boot);
   });
@@ -45,6 +47,15 @@ NodeCapacity offer_of(const ClusterState& state, const NodeState& node) {
   const Resources offer = offered(total, reserved, factor);
   factor.memory = std::max(factor.memory, factor.degraded_memory);
   return {offer.memory, offer.vcpus, 0, 0, offered(total, reserved, factor).memory};
+}
+
+Resources secondaries_on(const ClusterState& state, NodeId node) {
+  Resources sum;
+  for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) {
+    const Resources one = secondary_usage(vm, node);
+    sum = {saturating_add(sum.memory, one.memory), sum.vcpus + one.vcpus};
+  }
+  return sum;
 }
 
 void Demand::add(const Resources& size) {

@@ -73,6 +73,9 @@ class Capacity {
 // Returns the capacity of the node without any VMs on it.
 [[nodiscard]] NodeCapacity offer_of(const ClusterState& state, const NodeState& node);
 
+// Returns what the secondaries of fault-tolerant VMs take on the node. Capacity counts it as used.
+[[nodiscard]] Resources secondaries_on(const ClusterState& state, NodeId node);
+
 // Returns Capacity(state).of(node) without computing the other nodes.
 [[nodiscard]] NodeCapacity capacity_of(const ClusterState& state, NodeId node);
 

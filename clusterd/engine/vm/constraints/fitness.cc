@@ -45,6 +45,9 @@ bool has_firmware_state(const PlacementVm& vm) {
 bool has_stale_target(const PlacementVm& vm) {
   return vm.state().stale_target.has_value();
 }
+bool needs_pair(const PlacementVm& vm) {
+  return is_in(VmSet::fault_tolerant, vm.state());
+}
 bool has_heartbeats(const NodeState& node) {
   return !node.storages.empty();
 }
@@ -94,70 +97,76 @@ constexpr Fit X = Fit::excluded;
 //   |  |  |  |  |  |  |  |  receive
 //   |  |  |  |  |  |  |  |  |  test
 //   |  |  |  |  |  |  |  |  |  |  open
+//   |  |  |  |  |  |  |  |  |  |  |  secondary
 // clang-format off
 constexpr Row kRows[] = {
     {"The node accepts no VMs", node_checks::accepts_vms, kByRules,
-     X, X, X, X, X, X, X, o, o, X, o},
+     X, X, X, X, X, X, X, o, o, X, o, X},
     {"The node is a quorum node", node_checks::has_hypervisor, kByRules,
-     X, X, X, X, X, X, X, X, X, X, X},
+     X, X, X, X, X, X, X, X, X, X, X, X},
     {"The placement rules forbid the node", node_checks::declared_rules, kByRules,
-     X, X, X, X, X, X, o, o, o, X, o},
+     X, X, X, X, X, X, o, o, o, X, o, X},
     // Only the primary can read a mirror, whatever the rules are.
     {"The same, for a VM without mirrors", node_checks::declared_rules, {has_unlimited_storage},
-     o, o, o, o, o, o, X, o, o, o, o},
+     o, o, o, o, o, o, X, o, o, o, o, o},
     {"The node lacks the machine type or the CPU", node_checks::hardware, kByRules,
-     X, X, X, X, X, X, o, o, o, X, o},
+     X, X, X, X, X, X, o, o, o, X, o, X},
     {"The node is in another CPU pool", node_checks::cpu_pool, kAlways,
-     o, X, X, o, o, o, o, o, o, o, o},
+     o, X, X, o, o, o, o, o, o, o, o, X},
     {"The node lacks the machine type of the running guest", node_checks::running_machine, kAlways,
-     o, X, X, o, o, o, o, o, o, o, o},
+     o, X, X, o, o, o, o, o, o, o, o, X},
     {"The node has lost a required storage", node_checks::required_storage,
      {nullptr, has_heartbeats, true},
-     X, X, X, X, o, X, X, X, X, o, X},
+     X, X, X, X, o, X, X, X, X, o, X, X},
     {"The node has lost the file system of a disk", node_checks::shared_file_systems,
      {has_needs, has_lost_storage},
-     X, X, X, X, o, X, X, X, X, o, X},
+     X, X, X, X, o, X, X, X, X, o, X, X},
     {"The node has no usable copy of a mirror", node_checks::usable_storage, {has_limited_storage},
-     X, X, X, X, X, X, o, o, X, o, o},
+     X, X, X, X, X, X, o, o, X, o, o, X},
     {"Its copy is not connected", node_checks::shared_storage, {has_limited_storage},
-     o, X, X, o, o, o, o, o, o, o, o},
+     o, X, X, o, o, o, o, o, o, o, o, o},
     {"A disk is on other storage than the VM last used", node_checks::same_storage, {has_findings},
-     X, X, X, X, o, X, X, X, X, o, X},
+     X, X, X, X, o, X, X, X, X, o, X, X},
     {"The node is not the primary of a mirror", node_checks::open_storage, {has_limited_storage},
-     o, o, o, o, o, A, X, X, o, o, X},
+     o, o, o, o, o, A, X, X, o, o, X, o},
     // An outdated copy would silently replace good data in a repository or at another site.
     {"The node has not proven that it has the current disks", node_checks::proven_disks,
      {has_needs},
-     o, o, o, o, o, o, X, X, o, o, o},
+     o, o, o, o, o, o, X, X, o, o, o, o},
     {"The node has a persistent definition of the VM", node_checks::no_stray_definition,
      {nullptr, has_stray_definitions},
-     X, X, X, X, X, X, o, o, o, o, o},
+     X, X, X, X, X, X, o, o, o, o, o, X},
     {"The node cannot decrypt the firmware state", node_checks::firmware_key, {has_firmware_state},
-     X, X, X, X, X, X, o, o, o, o, o},
+     X, X, X, X, X, X, o, o, o, o, o, X},
     {"The check of a disk has failed", node_checks::working_disks, {has_findings},
-     o, o, o, o, o, o, L, L, o, o, o},
+     o, o, o, o, o, o, L, L, o, o, o, o},
     // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
     {"Any readiness check has failed", node_checks::passed_checks, {has_findings},
-     L, X, X, X, o, L, o, o, o, o, o},
+     L, X, X, X, o, L, o, o, o, o, o, X},
     {"The node is drained, is leaving or has a problem", node_checks::works_on_disks, kByRules,
-     o, o, o, o, o, o, o, L, L, o, o},
+     o, o, o, o, o, o, o, L, L, o, o, o},
     {"A network of the VM has a condition", node_checks::working_networks,
      {nullptr, has_conditions},
-     L, X, X, X, o, L, o, o, o, o, o},
+     L, X, X, X, o, L, o, o, o, o, o, X},
     {"The whole node is evacuated", node_checks::not_evacuated, {nullptr, has_conditions},
-     L, X, X, X, o, L, A, A, L, A, o},
+     L, X, X, X, o, L, A, A, L, A, o, X},
     {"The whole node is avoided", node_checks::not_avoided, {nullptr, has_conditions},
-     L, X, X, X, o, L, A, A, A, A, o},
+     L, X, X, X, o, L, A, A, A, A, o, X},
     {"The readiness of the node is unknown", node_checks::known_readiness, {has_needs},
-     A, A, A, o, o, A, o, o, o, o, o},
+     A, A, A, o, o, A, o, o, o, o, o, A},
     {"The node is quarantined, or the VM has failed there", node_checks::steady, kAlways,
-     A, A, X, o, o, A, o, o, o, o, o},
+     A, A, X, o, o, A, o, o, o, o, o, A},
     {"Its copy of a mirror may differ", node_checks::trusted_storage, {has_limited_storage},
-     A, A, X, o, o, o, o, o, o, o, o},
+     A, A, X, o, o, o, o, o, o, o, o, o},
+    {"The node cannot run the pair of a fault-tolerant VM", node_checks::runs_pairs, {needs_pair},
+     A, o, o, o, o, o, o, o, o, o, o, X},
+    // A handover leaves the VM unprotected until it has a new secondary.
+    {"The VM runs with fault tolerance", node_checks::runs_alone, {needs_pair},
+     o, o, X, o, o, o, o, o, o, o, o, o},
     // This passes by itself. It is last, so that it is reported only if it is the only problem.
     {"A failed migration has left a copy on the node", node_checks::no_stale_target,
      {has_stale_target},
-     X, X, X, o, o, X, o, o, o, o, o},
+     X, X, X, o, o, X, o, o, o, o, o, X},
 };
 // clang-format on
 

@@ -29,8 +29,9 @@ enum class NodePurpose : std::uint8_t {
   receive,             // is the receiving node of the VM's recovery plan
   test,                // boots a copy from a restore point
   open,                // has been chosen already, and uses the disks now
+  secondary,           // runs the secondary of a fault-tolerant VM
 };
-inline constexpr std::size_t kPurposes = static_cast<std::size_t>(NodePurpose::open) + 1;
+inline constexpr std::size_t kPurposes = static_cast<std::size_t>(NodePurpose::secondary) + 1;
 
 // Returns the purpose of the target to which a VM moves for `cause`. Unless `live`, the VM is
 // stopped and started again.

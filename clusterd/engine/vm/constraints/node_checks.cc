@@ -10,11 +10,13 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
@@ -343,6 +345,17 @@ std::optional<Exclusion> steady(const PlacementVm& vm, const PlacementNode& node
 std::optional<Exclusion> no_stale_target(const PlacementVm& vm, const PlacementNode& node, Detail) {
   if (vm.state().stale_target->executor.node != node.id) return std::nullopt;
   return Exclusion{node.id, ExclusionKind::migration, notice::excluded_stale_target()};
+}
+
+// ---- Fault tolerance ----
+
+std::optional<Exclusion> runs_pairs(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  return not_ready(node, pair_blocker(vm.cluster(), node.id));
+}
+
+std::optional<Exclusion> runs_alone(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  if (!is_replicable(vm.state())) return std::nullopt;
+  return not_ready(node, notice::excluded_optional_handover());
 }
 
 }  // namespace clusterd::node_checks

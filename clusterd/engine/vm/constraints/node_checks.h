@@ -32,6 +32,7 @@ Check no_stray_definition, firmware_key;
 
 Check working_networks, not_evacuated, not_avoided;  // R36
 Check no_stale_target, steady;
+Check runs_pairs, runs_alone;  // for fault-tolerant VMs
 
 // The forms of declared_rules() and hardware() for a node that may never have joined. `declaration`
 // is null for an undeclared node, which provides nothing. `name` is that of the node.

@@ -5,10 +5,12 @@
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -64,9 +66,18 @@ std::optional<Notice> apply_absence(ClusterState& state, const NodeBoot& host, c
   }
   const bool held = hold_if_departed(state, body.vm, vm, host, body.external, body.cause);
   const bool was_present = vm.holders.at(host).state != DomainState::absent;
+  // A secondary would repeat what the guest has done itself.
+  if (body.cause == StopCause::guest_shutdown || body.cause == StopCause::crashed) {
+    void_secondary(state, body.vm, VoidCause::decision, notice::secondary_guest_ended());
+  }
   if (!held && was_present) {
     vm.last_host = host;
-    if (!should_run(vm)) {
+    if (synchronized_secondary(vm) != nullptr) {
+      vm.next_cause = Cause::restart_in_place;  // in case the takeover fails
+      record(
+          state, EventKind::fault_tolerance, host.node, body.vm,
+          notice::primary_ended(vm.name, node_name(state, host.node), failure_reason(body.cause)));
+    } else if (!should_run(vm)) {
       record(state, EventKind::vm_stopped, host.node, body.vm, notice::vm_stopped(vm.name));
     } else if (body.cause == StopCause::guest_shutdown) {
       on_guest_shutdown(state, body.vm, vm, host.node, notice::vm_guest_off(vm.name));
@@ -92,7 +103,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
   if (vm.operation && is_migration(vm.operation->kind) && takes_part(*vm.operation, host)) {
     return notice::report_during_migration(vm.name);
   }
-  if (vm.stale_target && vm.stale_target->executor == host) {
+  const Secondary* secondary = secondary_of(vm);
+  if ((vm.stale_target && vm.stale_target->executor == host) ||
+      (secondary != nullptr && secondary->host == host)) {
     return notice::report_of_stale_target(vm.name);
   }
   const auto known = vm.holders.find(host);
@@ -100,6 +113,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
       known != vm.holders.end() && (vm.operation || known->second.state != DomainState::absent);
   if (!expected) {
     record_unexpected(state, body.vm, vm, host, body.state);
+    void_secondary(state, body.vm, VoidCause::decision, notice::secondary_superseded());
     demand_durable(state);
   }
   if (is_active(body.state)) vm.awaiting.clear();

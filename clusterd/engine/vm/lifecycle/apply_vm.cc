@@ -6,6 +6,7 @@
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
@@ -120,6 +121,11 @@ std::optional<Notice> check_run(const ApplyContext& entry, VmId id, Generation g
   return missing_report(state, id, vm);
 }
 
+// Without a restart, the device would only keep a guest from rebooting itself after a panic.
+bool reports_panics(const ClusterState& state, const VmState& vm) {
+  return health_settings(state, vm).on_unhealthy != OnUnhealthy::alert;
+}
+
 VmOperation new_operation(const ApplyContext& entry, VmOpKind kind, const NodeBoot& executor,
                           Cause cause, Duration timeout) {
   const ClusterState& state = entry.state;
@@ -144,6 +150,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   vm.readiness.storage.recorder.boot = {};  // the node records the storage of the new run (R33)
   const VmDeclaration& declaration = *vm_declaration(state, vm);
   begin_run(state, body.vm, vm);
+  begin_replicable_run(state, vm, body.on.node, reports_panics(state, vm));
   vm.disks.run_lineage = vm.disks.lineage;
   vm.definition.resources = resources_of(state.config, declaration);
   vm_storage().claim(state, vm, body.on.node);

@@ -46,4 +46,7 @@ void mark_unknown(VmOperation& operation, const VmOperationResult& result);
 [[nodiscard]] VmOperation new_operation(const ApplyContext& entry, VmOpKind kind,
                                         const NodeBoot& executor, Cause cause, Duration timeout);
 
+// Returns whether a start of the declared VM adds a panic device to its domain.
+[[nodiscard]] bool reports_panics(const ClusterState& state, const VmState& vm);
+
 }  // namespace clusterd

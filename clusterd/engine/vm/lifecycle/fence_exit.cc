@@ -13,6 +13,7 @@
 #include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/disks/storage_health.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/drill.h"
@@ -33,6 +34,7 @@ bool would_have_room(const ClusterState& state, const Relations& relations, cons
       if (is_preemptible(state, relations, other)) capacity.give_back(vm.size);
     }
   }
+  capacity.give_back(secondary_usage(state.vms.at(id), target));
   Demand demand;
   demand.add(state.vms.at(id).size);
   return !room_exclusion(target, capacity, demand, Detail::omit, mode_of(state, relations, id));

@@ -84,7 +84,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
     if (current.state == DomainState::running) {
       mark_running(state, id, vm, host);
       // A new QEMU may come from the revert to a snapshot, which has the earlier disk sizes.
-      if (!is_active(before.state) && !vm.live.disk_sizes.empty()) {
+      if (!is_active(before.state) && !vm.live.disk_sizes.empty() && !is_replicable(vm)) {
         std::erase_if(vm.live.disk_sizes, [](const auto& ensured) { return ensured.second != 0; });
         update_pending_changes(state, vm);
       }

@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
+#include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/vm.h"
@@ -290,8 +291,15 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   start.changed_blocks = vm.disks.changed_blocks;
   const VmRestore* restore = find_restore(state, id);
   start.instant = restore != nullptr && restore->boot == operation.id;
-  // Without a restart, the device would only keep a guest from rebooting itself after a panic.
-  start.reports_panics = health_settings(state, vm).on_unhealthy != OnUnhealthy::alert;
+  start.reports_panics = reports_panics(state, vm);
+  start.removes_copies = vm.fault_tolerance && vm.fault_tolerance->voided;
+  if (is_replicable(vm)) {
+    // The declaration may have changed since the intent, but a secondary needs the same devices.
+    const ReplicableRun& run = *vm.fault_tolerance->run;
+    start.xml = run.xml.text();
+    start.reports_panics = run.reports_panics;
+    start.replicated_disk = run.disk;
+  }
   context.emit(std::move(start));
 }
 

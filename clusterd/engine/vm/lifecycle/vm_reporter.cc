@@ -20,9 +20,18 @@ bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
          (!reason_counts || report.health_reason == logged.health_reason);
 }
 
+// The log omits the version of QEMU below feature level 3.
+bool is_logged(const HostFacts& facts, const HostFacts& logged, std::uint32_t level) {
+  if (level >= 3 || facts.qemu_version == logged.qemu_version) return facts == logged;
+  HostFacts known = facts;
+  known.qemu_version = logged.qemu_version;
+  return known == logged;
+}
+
 // Returns whether the result of an operation on this node will report the state of the domain.
 bool is_reported_by_operation(const VmState& vm, const NodeBoot& self, bool absent) {
   if (vm.stale_target && vm.stale_target->executor == self) return true;
+  if (secondary_of(vm) != nullptr && secondary_of(vm)->host == self) return true;
   if (!vm.operation) return false;
   if (is_migration(vm.operation->kind) && takes_part(*vm.operation, self)) return true;
   return absent && vm.operation->executor == self;
@@ -145,7 +154,8 @@ void VmReporter::report_facts(StepContext& context, bool all_vms_reported) {
   const HostFacts& facts = domains_.facts();
   const HostFacts& logged = context.state().nodes.at(self).facts;
   const bool inventory_done = synced_member(context.state(), self)->inventory_done;
-  const bool outdated = inventory_done ? logged != facts : all_vms_reported;
+  const bool outdated =
+      inventory_done ? !is_logged(facts, logged, context.state().feature_level) : all_vms_reported;
   const bool needed = facts.no_quorum ? !logged.no_quorum : domains_.has_facts() && outdated;
   if (needed) return propose(context, InventoryDone{facts});
   // Without this entry, a daemon that starts while libvirt is unusable would raise no alarm.

@@ -13,6 +13,7 @@
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/reconfigure.h"
 
@@ -62,6 +63,10 @@ class ChangeRules {
       return attempt->second.failure;
     const auto& [from, to, disk_size] = change;
     const bool same = is_same_device(device_or_null(from), device_or_null(to));
+    // A secondary starts with the devices of the run, and copies the size of its disk (F5).
+    if (is_replicable(vm_) && (disk_size == 0 || vm_.fault_tolerance->run->paired)) {
+      return notice::live_fault_tolerant();
+    }
     if (disk_size != 0)
       return same ? std::nullopt : restart_reason(device_of_change(key), {from, to});
     if (same) return notice::live_unsupported();

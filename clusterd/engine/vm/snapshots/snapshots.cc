@@ -6,8 +6,10 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/snapshots.h"
 
@@ -84,6 +86,7 @@ const DiskSnapshot* find_snapshot(const ClusterState& state, const VmId& vm,
 }
 
 std::optional<Notice> check_snapshot_disks(const ClusterState& state, const VmState& vm) {
+  if (is_fault_tolerant(vm)) return notice::fault_tolerance_excludes_disk_jobs(vm.name);
   const auto disks = written_devices(state, vm);
   if (disks.empty()) return notice::snapshot_no_disks(vm.name);
   for (const auto& [target, device] : disks) {

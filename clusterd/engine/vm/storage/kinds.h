@@ -7,5 +7,6 @@ namespace clusterd {
 
 [[nodiscard]] const VmStorage& mirror_storage();
 [[nodiscard]] const VmStorage& resource_storage();
+[[nodiscard]] const VmStorage& pair_storage();
 
 }  // namespace clusterd

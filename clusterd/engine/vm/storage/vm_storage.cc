@@ -118,7 +118,8 @@ class CombinedStorage final : public VmStorage {
   }
 
   // The wait for a mirror has a limit, so progress() must report it first.
-  const std::array<const VmStorage*, 2> kinds_{&mirror_storage(), &resource_storage()};
+  const std::array<const VmStorage*, 3> kinds_{&mirror_storage(), &resource_storage(),
+                                               &pair_storage()};
 };
 
 }  // namespace

@@ -1,7 +1,7 @@
-// The interface to storage that follows a VM from node to node: mirrors (M1 to M8) and OCF
-// resources (R35). Starts, migrations, drains, restores and forecasts use only this interface, so a
-// new kind of storage does not compile until it has a result for each of them. The state machine of
-// each kind remains in its own module.
+// The interface to storage that follows a VM from node to node: mirrors (M1 to M8), OCF
+// resources (R35) and the disks of fault-tolerant VMs (F4). Starts, migrations, drains, restores
+// and forecasts use only this interface, so a new kind of storage does not compile until it has a
+// result for each of them. The state machine of each kind remains in its own module.
 //
 // No function can fail. One that returns a notice returns nullopt if nothing blocks the storage,
 // which includes a VM that has no storage of this kind.

@@ -296,10 +296,14 @@ StorageReport report_storage(const ClusterState& state) {
   }
   if (state.volumes.records.empty()) return report;
   const VolumeUsers users(state);
+  std::set<std::string> paired;
+  for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) paired.insert(vm.name);
   for (const auto& [name, record] : state.volumes.records) {
     const std::string* user = users.of(record.source);
     report.volumes.push_back({name, record, user ? *user : "", job_on(state, name).has_value()});
-    std::ranges::find(report.pools, name.storage, &PoolReport::name)->provisioned += record.size;
+    const bool has_copy = user != nullptr && paired.contains(*user);
+    std::ranges::find(report.pools, name.storage, &PoolReport::name)->provisioned +=
+        (has_copy ? 2 : 1) * record.size;
   }
   return report;
 }

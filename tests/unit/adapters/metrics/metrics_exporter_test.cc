@@ -144,6 +144,7 @@ MetricsSnapshot snapshot() {
   now.vms.at(1).start_blocked = StartError::image_locked;
   now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};
   now.vms.at(0).firmware = FirmwareStatus::replicated;
+  now.vms.at(0).fault_tolerance = {FaultToleranceState::protected_, "n2", {}, 300, 48};
   now.backups = backups();
   now.mirrors = {{.name = "m",
                   .state = MirrorCondition::resyncing,

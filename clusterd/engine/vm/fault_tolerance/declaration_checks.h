@@ -1,0 +1,27 @@
+// What a fault-tolerant VM may have. Every combination that is not tested is rejected by name (F5).
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "clusterd/model/config/check.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the keys of the disks that a secondary must copy: those that the guest writes, except for
+// the cloud-init seed, which a fault-tolerant guest only reads. Cannot fail.
+[[nodiscard]] std::vector<std::string> replicated_disks(const VmDeclaration& vm);
+
+// Returns whether the VM runs, or would start, with other devices than the declared ones (R31).
+[[nodiscard]] inline bool has_changed_devices(const VmState& vm) {
+  return !vm.definition.changes.empty() || !vm.live.ejected.empty();
+}
+
+// Returns the errors of the fault-tolerant VMs in `next`, and warnings for each new one. A VM that
+// is already declared as such does not need a capable node, so that an outage blocks no change.
+// Takes O(changed and fault-tolerant VMs), or O(VMs) if a profile changes. Cannot fail.
+[[nodiscard]] std::vector<Finding> check_fault_tolerance(const ClusterState& state,
+                                                         const Configuration& next);
+
+}  // namespace clusterd

@@ -1,0 +1,161 @@
+#include "resource-agents/colo/secondary.h"
+
+#include <fmt/core.h>
+
+#include "clusterd/os/migration_ports.h"
+#include "resource-agents/colo/pair_parts.h"
+
+namespace clusterd::colo {
+namespace {
+
+using enum Failure::Kind;
+
+// The disk copy receives the primary's writes at once. The hidden overlay keeps what they replace,
+// and the active one takes the secondary's own writes. Each checkpoint empties both.
+constexpr const char* kHiddenOverlay = "pair-hidden";
+constexpr const char* kActiveOverlay = "pair-active";
+constexpr const char* kReplication = "pair-replication";
+
+void create_image(PairQemu& qemu, const Json& options) {
+  qemu.run("blockdev-create", {{"job-id", "pair-create"}, {"options", options}});
+  if (const auto error = finish_job(qemu, "pair-create")) {
+    throw Failure{rejected, "cannot create an overlay: " + *error};
+  }
+}
+
+// An overlay has no data that must survive QEMU, so it is never flushed.
+void add_overlay(PairQemu& qemu, const char* name, const std::string& backing, std::uint64_t size) {
+  const Json file = {{"driver", "file"}, {"filename", qemu.path_of(name)}};
+  create_image(qemu, {{"driver", "file"}, {"filename", qemu.path_of(name)}, {"size", 0}});
+  create_image(qemu, {{"driver", "qcow2"}, {"file", file}, {"size", size}});
+  qemu.run("blockdev-add", {{"driver", "qcow2"},
+                            {"node-name", name},
+                            {"file", file},
+                            {"backing", backing},
+                            {"cache", {{"no-flush", true}}}});
+}
+
+Json any_address(std::uint16_t port) {
+  return {{"type", "inet"}, {"data", {{"host", ""}, {"port", std::to_string(port)}}}};
+}
+
+// Returns the first port on which `listen` succeeds. libvirt takes its own ports from the bottom of
+// the range, and probe_migration_ports() connects to both ends.
+std::uint16_t listen_in_range(const std::function<void(std::uint16_t)>& listen) {
+  const MigrationPorts range = read_migration_ports();
+  Failure last{rejected, "libvirt's range of migration ports is too small"};
+  for (int port = range.max - 1; port > range.min; --port) {
+    const auto failure = catch_failure([&] { listen(static_cast<std::uint16_t>(port)); });
+    if (!failure) return static_cast<std::uint16_t>(port);
+    last = *failure;
+    if (last.kind != rejected) break;
+  }
+  throw last;
+}
+
+// The primary releases its output when a checkpoint has arrived, and not when it is loaded. A
+// failover in between would mix the disk of one checkpoint with the memory of the next.
+// Returns whether no checkpoint is in progress. After an earlier failure, no event shows that.
+bool await_last_checkpoint(PairQemu& qemu) {
+  constexpr Duration kLongestGap{200};
+  const auto until = Clock::now() + kLongestGap;
+  if (qemu.run("query-status").at("running")) return true;
+  while (const auto event = qemu.next_event(until)) {
+    if (event->name == "RESUME" || event->name == "COLO_EXIT") return true;
+  }
+  return false;
+}
+
+// QEMU sends this event when its thread stops receiving checkpoints.
+void require_no_late_checkpoint(PairQemu& qemu) {
+  while (const auto event = qemu.next_event(Clock::now())) {
+    if (event->name == "COLO_EXIT") throw Failure{rejected, "a checkpoint was still being loaded"};
+  }
+}
+
+void require_sound_disk(PairQemu& qemu) {
+  const Json status = qemu.run("query-xen-replication-status");
+  if (!status.at("error")) return;
+  throw Failure{rejected, "its copy of the disk has failed: " + status.value("desc", "")};
+}
+
+}  // namespace
+
+SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
+  if (const auto netdev = guest_netdev(qemu)) {
+    for (const std::string queue : {"tx", "rx"}) {
+      const std::string id = "pair-drop-" + queue;
+      qemu.run("chardev-add",
+               {{"id", id}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
+      qemu.run("object-add", {{"qom-type", "filter-redirector"},
+                              {"id", id},
+                              {"netdev", *netdev},
+                              {"queue", queue},
+                              {"outdev", id}});
+    }
+  }
+  const GuestDisk disk = guest_disk(qemu);
+  add_overlay(qemu, kHiddenOverlay, disk.node, disk.size);
+  add_overlay(qemu, kActiveOverlay, kHiddenOverlay, disk.size);
+  qemu.run("blockdev-add", {{"driver", "replication"},
+                            {"node-name", kReplication},
+                            {"mode", "secondary"},
+                            {"top-id", kReplication},
+                            {"file", kActiveOverlay}});
+  attach_node(qemu, disk, kReplication);
+  enable_colo(qemu, "server", key);
+  SecondaryEndpoint endpoint;
+  endpoint.disk_port = listen_in_range([&](std::uint16_t port) {
+    qemu.run("nbd-server-start", {{"addr", any_address(port)}, {"tls-creds", kCredentials}});
+  });
+  qemu.run("block-export-add", {{"type", "nbd"},
+                                {"id", "pair-export"},
+                                {"node-name", disk.node},
+                                {"name", kDiskExport},
+                                {"writable", true}});
+  // QEMU permits only one attempt to listen for a migration, so a character device finds the port.
+  endpoint.memory_port = listen_in_range([&](std::uint16_t port) {
+    const Json socket = {{"addr", any_address(port)}, {"server", true}, {"wait", false}};
+    qemu.run("chardev-add",
+             {{"id", "pair-port"}, {"backend", {{"type", "socket"}, {"data", socket}}}});
+  });
+  qemu.run("chardev-remove", {{"id", "pair-port"}});
+  qemu.run("migrate-incoming",
+           {{"uri", fmt::format("tcp::{}", endpoint.memory_port)}, {"exit-on-error", false}});
+  return endpoint;
+}
+
+void leave_primary(PairQemu& qemu) {
+  qemu.sever_peer();
+  const Json colo = qemu.run("query-colo-status");
+  bool was_idle = true;
+  if (colo.at("mode") == "secondary") {
+    was_idle = await_last_checkpoint(qemu);
+    qemu.attempt("nbd-server-stop");  // rejected if an earlier attempt has stopped it
+    require_sound_disk(qemu);
+    qemu.run("x-colo-lost-heartbeat");
+  } else if (colo.at("last-mode") != "secondary") {
+    throw Failure{rejected, "the secondary has received no checkpoint"};
+  }
+  // QEMU merges both overlays into the copy, and then attaches that.
+  qemu.await("the takeover", Duration(30000), [&] {
+    if (qemu.sever_peer() || !qemu.run("query-status").at("running")) return false;
+    const auto graph = block_graph(qemu);
+    return graph.contains(kReplication) && graph.at(kReplication).size() == 1 &&
+           graph.at(kReplication).front() != kActiveOverlay;
+  });
+  if (!was_idle) require_no_late_checkpoint(qemu);
+  const auto graph = block_graph(qemu);
+  for (const char* overlay : {kActiveOverlay, kHiddenOverlay}) {
+    if (graph.contains(overlay)) qemu.run("blockdev-del", {{"node-name", overlay}});
+    qemu.remove_file(overlay);
+  }
+}
+
+void open_network(PairQemu& qemu) {
+  delete_objects(qemu, {"pair-drop-tx", "pair-drop-rx"});
+  // The rounds cover the 30 seconds for which a bridge with STP blocks a port.
+  qemu.run("announce-self", {{"initial", 20}, {"step", 100}, {"max", 5000}, {"rounds", 26}});
+}
+
+}  // namespace clusterd::colo

@@ -1,0 +1,23 @@
+// The transitions of a secondary. Each function blocks, can throw Failure, and requires that the
+// monitor is connected. docs/decisions/0156 explains the sequence of the commands.
+#pragma once
+
+#include <string>
+
+#include "clusterd/model/vm/fault_tolerance.h"
+#include "resource-agents/colo/pair_qemu.h"
+
+namespace clusterd::colo {
+
+// Cuts a new, paused QEMU off from the network, and makes it accept a primary that has `key`.
+// Returns its two ports, which are in libvirt's range for migrations.
+[[nodiscard]] SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key);
+
+// Makes the guest continue from the last checkpoint, and returns when its copy of the disk has all
+// that it has written. The guest still sends nothing. It may be repeated.
+void leave_primary(PairQemu& qemu);
+
+// Connects the guest to its network, and announces it there. It may be repeated.
+void open_network(PairQemu& qemu);
+
+}  // namespace clusterd::colo

@@ -1,0 +1,155 @@
+#include "clusterd/engine/vm/fault_tolerance/declaration_checks.h"
+#include "clusterd/engine/placement/secondaries/pair_status.h"
+
+#include "clusterd/domain/domain.h"
+#include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/vm/fault_tolerance/pairs.h"
+#include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/notices/fault_tolerance.h"
+#include "tests/support/domain_text.h"
+#include "tests/support/logged_cluster.h"
+
+namespace fault_tolerance_checks_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+namespace {
+
+const std::string kDisk = file_disk("/san/web");
+
+std::string nic(char number, const std::string& model = "virtio") {
+  return std::string("<interface type='bridge'><mac address='52:54:00:00:00:0") + number +
+         "'/><source bridge='br0'/><model type='" + model + "'/></interface>";
+}
+
+struct PairCluster : LoggedCluster {
+  PairCluster() {
+    for (const NodeId id : {n1, n2}) state().nodes.at(id).facts.qemu_version = kFaultTolerantQemu;
+    set_domain(kDisk + nic('1'));
+    next = state().config;
+    policy().fault_tolerant = true;
+  }
+  void set_domain(const std::string& devices, const std::string& more = "") {
+    const auto read = domain::read(domain_text('a', devices, "<memory>65536</memory>" + more));
+    REQUIRE(read.problems.empty());
+    for (Configuration* config : {&state().config, &next}) {
+      config->vms["web"].domain = read.facts;
+      config->vms["web"].domain.uuid = web;
+    }
+  }
+  VmPolicy& policy() { return next.vms["web"].policy; }
+  std::vector<Notice> errors() {
+    std::vector<Notice> notices;
+    for (const Finding& one : check_fault_tolerance(state(), next)) {
+      if (one.severity == Severity::error) notices.push_back(one.notice);
+    }
+    return notices;
+  }
+  bool rejects(const NoticeCode& code) {
+    return std::ranges::any_of(errors(), [&](const Notice& one) { return one.contains(code); });
+  }
+
+  Configuration next;
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a plain VM is accepted with a warning") {
+  CHECK(errors().empty());
+  CHECK(check_fault_tolerance(state(), next).size() == 1);
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: each unsupported device is named") {
+  const std::pair<std::string, const NoticeCode&> cases[] = {
+      {"", notice::feature_disk_count},
+      {kDisk + disk_text("file", "<source file='/san/b'/>", "vdb"), notice::feature_disk_count},
+      {disk_text("file", "<source file='/san/web'/>", "sda"), notice::feature_disk},
+      {disk_text("block", "<source dev='/dev/vg/web'/>"), notice::feature_disk},
+      {file_disk("/san/web", "<shareable/>"), notice::feature_disk},
+      {kDisk + nic('1') + nic('2'), notice::feature_interfaces},
+      {kDisk + nic('1', "e1000"), notice::feature_interface_model},
+      {kDisk + "<tpm><backend type='emulator'/></tpm>", notice::feature_firmware_state},
+      {kDisk + "<hostdev mode='subsystem' type='pci'><source><address bus='1' slot='0' "
+               "function='0'/></source></hostdev>",
+       notice::feature_host_resource}};
+  for (const auto& [devices, code] : cases) {
+    CAPTURE(devices);
+    set_domain(devices);
+    CHECK(rejects(code));
+  }
+  set_domain(kDisk, "<memoryBacking><hugepages/></memoryBacking>");
+  CHECK(rejects(notice::feature_host_resource));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: each unsupported policy is named") {
+  policy().backup.emplace().repository = "vault";
+  policy().resources = {"lun"};
+  policy().failback = Failback::automatic;
+  next.recovery_plans["shop"].vms = {"web"};
+  next.vms["other"].policy.placement.emplace().anti_affinity = {"web"};
+  CHECK(rejects(notice::feature_backup_policy));
+  CHECK(rejects(notice::feature_resources));
+  CHECK(rejects(notice::feature_failback));
+  CHECK(rejects(notice::feature_recovery_plan));
+  CHECK(rejects(notice::feature_affinity));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: only a new VM needs two capable nodes") {
+  state().nodes.at(n2).facts.qemu_version = kFaultTolerantQemu - 1;
+  CHECK(rejects(notice::config_fault_tolerance_needs_qemu));
+  declare_fault_tolerance(vm_state("web"), true);
+  CHECK(errors().empty());
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: backups wait for the end of the run") {
+  vm_state("web").fault_tolerance.emplace().run.emplace();
+  policy().fault_tolerant = false;
+  CHECK(errors().empty());
+  policy().backup.emplace().repository = "vault";
+  CHECK(rejects(notice::config_fault_tolerance_still_runs));
+  vm_state("web").fault_tolerance->run.reset();
+  CHECK(errors().empty());
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a forecast follows the secondary") {
+  state().config = next;
+  FaultTolerance& pair = vm_state("web").fault_tolerance.emplace();
+  pair.declared = true;
+  pair.run.emplace();
+  pair.secondary = {.host = host("n2"),
+                    .primary = host("n1"),
+                    .generation = vm_state("web").generation,
+                    .phase = SecondaryPhase::synchronized};
+  const auto target = [&](const Forecast& result) {
+    REQUIRE(result.feasible);
+    REQUIRE(result.actions.size() == 1);
+    return result.actions.front().to;
+  };
+  CHECK(target(forecast(state(), {n1}, now())) == n2);
+  CHECK(target(forecast(state(), {n1, n2}, now())) == n3);
+  CHECK(target(forecast(state(), {}, now(), {n1})) == n2);
+  CHECK(forecast(state(), {}, now(), {n2}).feasible);
+  state().nodes.at(n3).facts.qemu_version = kFaultTolerantQemu;
+  CHECK(target(forecast(state(), {}, now(), {n1, n2})) == n3);
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: its removal needs a confirmation") {
+  std::swap(state().config, next);
+  const std::vector<Removal> removals = find_removals(state(), next, {});
+  REQUIRE(removals.size() == 1);
+  CHECK(removals.front().name == "vms.web.fault_tolerant");
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a VM that runs without it raises the alarm") {
+  VmReport report{.state = VmStatus::running};
+  report.fault_tolerance = report_fault_tolerance(state(), web, {}, now());
+  CHECK_FALSE(fault_tolerance_alarm(report));
+  declare_fault_tolerance(vm_state("web"), true);
+  report.fault_tolerance = report_fault_tolerance(state(), web, {}, now());
+  const Notice alarm = fault_tolerance_alarm(report).value();
+  CHECK(alarm == notice::alarm_vm_not_fault_tolerant);
+  CHECK(alarm.contains(notice::unprotected_until_restart));
+}
+
+}  // namespace fault_tolerance_checks_test
