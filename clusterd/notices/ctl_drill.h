@@ -80,6 +80,11 @@ CLUSTERD_NOTICE(drill_node_skipped, (state), "the node's state is {state}");
 CLUSTERD_NOTICE(drill_needs_earlier_step, (), "an earlier step has failed");
 CLUSTERD_NOTICE(drill_migrated, (source, records),
                 "from {source}, with {records:% intact record|% intact records}");
+CLUSTERD_NOTICE(drill_canary_unprotected, (reason),
+                "the canary has no synchronized secondary{reason:?: %}");
+CLUSTERD_NOTICE(drill_taken_over, (source, node, records, checkpoints, paused),
+                "from {source} to {node} without a restart, with {records:% intact record|% intact "
+                "records}. {checkpoints} checkpoints a minute paused it {paused}% of the time");
 CLUSTERD_NOTICE(drill_restarted, (start, records),
                 "it started again in {start}, with {records:% intact record|% intact records}");
 CLUSTERD_NOTICE(drill_restarted_elsewhere, (node, other, causes),

@@ -96,14 +96,19 @@ Failure Canary::declare(bool stays) {
           {"restart", {{"window", "100ms"}}},
           {"placement", {{"allow", plan_.nodes}, {"prefer", Json::array({plan_.nodes.front()})}}}};
   vm["disks"]["vda"] = disk();
+  if (plan_.fault_tolerance) vm["fault_tolerant"] = is_fault_tolerant_;
+  const std::string path = "vms." + name() + ".";
+  std::set<std::string> removals{path + "backup", path + "fault_tolerant"};
   for (std::size_t number = 0; number < plan_.networks.size(); ++number) {
+    removals.insert(path + std::string(kInterfaceKey) + mac(number));
+    if (is_fault_tolerant_ && number > 0) continue;
     const DeclaredNetwork& network = plan_.networks[number];
     Json& nic = vm["networks"]["eth" + std::to_string(number)];
     nic = {{"bridge", network.bridge}, {"openvswitch", network.openvswitch}, {"mac", mac(number)}};
     if (network.vlan) nic["vlan"] = *network.vlan;
   }
   vm["backup"] = Json::object();
-  if (!plan_.repository.empty()) {
+  if (!plan_.repository.empty() && !is_fault_tolerant_) {
     vm["backup"] = {{"repository", plan_.repository}, {"every", "0s"}, {"quiesce", "never"}};
   }
   Json file;
@@ -112,7 +117,8 @@ Failure Canary::declare(bool stays) {
   const Status written = directory.add("canary.yaml", file.dump(1));
   if (!written) return notice::external_message(written.error().message);
   // The operator cannot act on a warning about the canary, such as that it has only one node.
-  const ApplyMode mode{.new_vm = node_.empty() ? name() : "", .hides_warnings = true};
+  const ApplyMode mode{
+      .allowed_removals = removals, .new_vm = node_.empty() ? name() : "", .hides_warnings = true};
   const auto creates_disk = [&](const Task& task) {
     return task.kind == TaskKind::create_volume && is_own_volume(task.subject);
   };
@@ -129,6 +135,18 @@ Failure Canary::declare(bool stays) {
     }
     return Failure(notice::drill_lun_has_data(VolumeName{plan_.storage, plan_.lun}.str()));
   });
+}
+
+Failure Canary::restart_as(bool fault_tolerant) {
+  const auto command = [&](VmCommandKind kind) {
+    return session_.request(VmCommand{.name = name(), .kind = kind});
+  };
+  if (Failure failure = command(VmCommandKind::force_stop)) return failure;
+  is_usable_ = false;
+  is_fault_tolerant_ = fault_tolerant;
+  if (Failure failure = declare(false)) return failure;
+  if (Failure failure = command(VmCommandKind::start)) return failure;
+  return await_records(Boot::next);
 }
 
 Result<std::string> Canary::monitor(const std::string& command) const {

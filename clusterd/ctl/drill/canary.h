@@ -41,6 +41,10 @@ class Canary {
   // Declares the VM, or changes its declaration. With `stays`, a drain does not move it.
   [[nodiscard]] Failure declare(bool stays);
 
+  // Stops the VM, and starts it with or without fault tolerance. With it, the VM has no backup
+  // policy and only its first interface.
+  [[nodiscard]] Failure restart_as(bool fault_tolerant);
+
   enum class Boot : std::uint8_t { same, next };
   // Waits until the VM runs, with the expected boot, and has written a further record and read all
   // of them back. Fails if a flushed record is lost. The guest is then unusable.
@@ -77,6 +81,7 @@ class Canary {
   std::string node_;
   CanaryState state_;
   bool is_usable_ = false;
+  bool is_fault_tolerant_ = false;
 };
 
 }  // namespace clusterd::ctl::drill

@@ -34,6 +34,7 @@ struct DrillArguments {
   std::string fence;
   std::set<std::string> by;
   bool spend_reserve = false;
+  bool fault_tolerance = false;
   std::string report;
   bool scheduled = false;
   bool clean_up = false;
@@ -295,7 +296,8 @@ int begin_drill(const Options& options, const DrillArguments& given) {
   const auto planned = plan_drill(hosts.config(), status, std::get<StorageReport>(storage).volumes,
                                   given.setup, hosts.self());
   if (const auto* invalid = std::get_if<Notice>(&planned)) return reject(options, *invalid);
-  const auto& plan = std::get<DrillPlan>(planned);
+  DrillPlan plan = std::get<DrillPlan>(planned);
+  plan.fault_tolerance = plan.fault_tolerance || given.fault_tolerance;
   if (const Failure unusable = lun_obstacle(hosts.config(), plan))
     return reject(options, *unusable);
   return Drill(options, given, hosts, plan, std::move(status)).run();
@@ -325,8 +327,8 @@ namespace clusterd::ctl {
 
 Commands drill_commands() {
   static drill::DrillArguments given;
-  const std::vector<std::string> choices{"--node",       "--storage", "--network",
-                                         "--repository", "--fence",   "--report"};
+  const std::vector<std::string> choices{"--node",  "--storage", "--network",        "--repository",
+                                         "--fence", "--report",  "--fault-tolerance"};
   return {{"drill",
            "Prove starts, migrations, backups and fencing on these hosts, with a canary VM",
            {{"--node", &given.setup.nodes, "Test only this node (repeatable; default: all)"},
@@ -338,6 +340,8 @@ Commands drill_commands() {
              "the VMs)"},
             {"--repository", &given.setup.repository,
              "Repository for the backup (default: the one that most VMs use)"},
+            {"--fault-tolerance", &given.fault_tolerance,
+             "Also test a takeover by a secondary (default: if a VM has one)"},
             {"--fence", &given.fence, "Also drain this node, and really fence it"},
             {.name = "--by",
              .target = &given.by,

@@ -222,6 +222,12 @@ std::variant<DrillPlan, Notice> plan_drill(const Configuration& config, const St
   if (!plan.repository.empty() && !repositories.contains(plan.repository)) {
     return notice::drill_repository_unknown(plan.repository);
   }
+  const auto has_tested_pair = [&](const VmReport& vm) {
+    return vm.fault_tolerance && std::ranges::count(plan.nodes, vm.node) != 0 &&
+           std::ranges::count(plan.nodes, vm.fault_tolerance->secondary) != 0;
+  };
+  plan.fault_tolerance = !config.storage.at(plan.storage).directory.empty() &&
+                         std::ranges::any_of(status.vms, has_tested_pair);
   return plan;
 }
 

@@ -20,13 +20,15 @@ struct DrillPlan {
   std::string storage;
   std::string lun;  // empty unless the storage consists of LUNs
   std::vector<DeclaredNetwork> networks;
-  std::string repository;  // empty if none is declared
+  std::string repository;        // empty if none is declared
+  bool fault_tolerance = false;  // also test a takeover
 };
 
 // Fills in what `setup` leaves open: all nodes, the storage and the repository that most VMs use,
-// and the bridges of the VMs that may run on every node. `self` is the node of this host. Returns
-// the rejection if an object is unknown or unsuitable. A LUN is erased, so it is never a default,
-// and neither a VM nor one of the recorded `volumes` may have it.
+// and the bridges of the VMs that may run on every node. A takeover is tested if the storage is a
+// directory, and the nodes have a fault-tolerant VM and its secondary. `self` is the node of this
+// host. Returns the rejection if an object is unknown or unsuitable. A LUN is erased, so it is
+// never a default, and neither a VM nor one of the recorded `volumes` may have it.
 [[nodiscard]] std::variant<DrillPlan, Notice> plan_drill(const Configuration& config,
                                                          const StatusReport& status,
                                                          const std::vector<VolumeReport>& volumes,

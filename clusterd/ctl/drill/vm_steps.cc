@@ -38,6 +38,7 @@ class VmSteps {
     if (plan_.networks.empty()) {
       session_.step("network", "", [] { return skipped(notice::drill_no_network()); });
     }
+    if (plan_.fault_tolerance) session_.step("takeover", "", [&] { return test_takeover(); });
     if (has_passed(session_.step("backup", plan_.repository, [&] { return back_up(); }))) {
       session_.step("restore", plan_.repository, [&] { return restore(); });
     }
@@ -148,6 +149,41 @@ class VmSteps {
       return {};
     });
     return failure ? failed(*failure) : passed(notice::drill_frames_received(self_));
+  }
+
+  Failure await_protection(FaultToleranceReport& pair) {
+    return session_.wait_for_status("protected", {}, [&](const StatusReport& status) {
+      const auto vm = std::ranges::find(status.vms, canary_.name(), &VmReport::name);
+      if (vm == status.vms.end() || !vm->fault_tolerance) {
+        return Poll{notice::unknown_vm(canary_.name()), true};
+      }
+      pair = *vm->fault_tolerance;
+      if (pair.state == FaultToleranceState::protected_) return Poll{};
+      return Poll{notice::drill_canary_unprotected(pair.reason)};
+    });
+  }
+
+  StepOutcome take_over() {
+    FaultToleranceReport pair;
+    Failure failure = canary_.restart_as(true);
+    if (!failure) failure = await_protection(pair);
+    if (!failure) failure = canary_.await_records(Boot::same);
+    const std::string source = canary_.node();
+    if (!failure) failure = canary_.destroy();
+    if (!failure) failure = canary_.await_records(Boot::same);
+    if (failure) return failed(*failure);
+    return passed(notice::drill_taken_over(source, canary_.node(), canary_.state().verified,
+                                           *pair.checkpoints_per_minute, *pair.paused_percent));
+  }
+
+  // The second restart also proves that the declared file has the records of the secondary.
+  StepOutcome test_takeover() {
+    if (!canary_.is_usable()) return skipped(notice::drill_needs_earlier_step());
+    if (plan_.nodes.size() < 2) return skipped(notice::drill_single_node());
+    const StepOutcome outcome = take_over();
+    if (session_.stop_reason()) return outcome;
+    const Failure failure = canary_.restart_as(false);
+    return failure && outcome.state == StepState::passed ? failed(*failure) : outcome;
   }
 
   // Only one node takes the backup, but any node may have to restore a VM.
