@@ -57,6 +57,7 @@ for argument in $(cat /proc/cmdline); do
       ip addr add "$address/24" dev eth0
       echo ok > /www/healthz
       httpd -p 80 -h /www
+      [ ! -x /write_server ] || /write_server &
       ;;
   esac
 done

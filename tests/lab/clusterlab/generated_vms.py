@@ -29,16 +29,20 @@ BOOT_SECTOR = bytes.fromhex(
     "31c0 8ec0 bb007c b80103 b90200 ba8000 cd13 fa f4").ljust(510, b"\0") + b"\x55\xaa"
 
 
-def busybox_disk(with_address=False):
+def busybox_disk(with_address=False, write_server=False):
     """Returns the path of a cached raw image of DISK_MIB that boots the BusyBox guest. The guest
     does not write to its disks by itself. With `with_address`, it configures the `address` of eth0
-    from its cloud-init disk, which it must have."""
+    from its cloud-init disk, which it must have. With `write_server`, it then starts
+    tests/lab/write_server.c."""
     guest, version = image.guest_image(), image.newest_kernel()
     # The room for hot-plugged memory would make the kernel reserve 64 MiB of bounce buffers.
     settings = ("DEFAULT guest\nLABEL guest\nLINUX vmlinuz\nINITRD guest.img,seed.img\n"
                 f"APPEND {KERNEL_ARGUMENTS} swiotlb=noforce heartbeat=off"
                 f"{' ip4=seed' if with_address else ''}\n")
     files = {"vmlinuz": f"/boot/vmlinuz-{version}", "guest.img": guest.initramfs}
+    if write_server:
+        settings = settings.replace("seed.img", "seed.img,server.img")
+        files["server.img"] = image.write_server_archive()
 
     def build(folder):
         disk = f"{folder}/disk.raw"

@@ -95,6 +95,17 @@ def write_module_archive(target, version, modules, list_name):
         _pack(root, target)
 
 
+def write_server_archive():
+    """Returns the path of a cached initramfs with tests/lab/write_server.c as /write_server."""
+    source = os.path.join(os.path.dirname(GUEST_INIT), "write_server.c")
+
+    def build(folder):
+        with tempfile.TemporaryDirectory() as root:
+            run(["gcc", "-O2", "-Wall", "-Werror", "-static", "-o", f"{root}/write_server", source])
+            _pack(root, f"{folder}/server.cpio")
+    return cached("write-server", [source], build) + "/server.cpio"
+
+
 def cached(kind, inputs, build, text=""):
     """Returns the folder that `build(folder)` has filled for the contents of the files `inputs`,
     and for the further input `text`."""

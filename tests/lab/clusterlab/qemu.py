@@ -23,6 +23,7 @@ class QemuProcess:
     uuid: str
     name: str
     incoming: bool  # started to receive a migration
+    secondary: bool = False  # started as the secondary of a fault-tolerant VM
 
     @property
     def pid(self):
@@ -42,6 +43,17 @@ class QemuProcess:
                 if name.read().endswith((b"/TCG\n", b"/KVM\n")):
                     total += int(times.read().split()[0])
         return total
+
+    def has_sent(self):
+        """Returns whether a frame has ever left one of its tap devices. False after the exit."""
+        taps = set()
+        for info in glob.glob(f"/proc/{self.pid}/fdinfo/*"):
+            with contextlib.suppress(OSError), open(info, encoding="ascii") as file:
+                taps.update(line.split()[1] + ":" for line in file if line.startswith("iff:"))
+        with contextlib.suppress(OSError), open(f"/proc/{self.pid}/net/dev", "rb") as file:
+            rows = [line.decode().split() for line in file]
+            return any(row[0] in taps and int(row[2]) for row in rows)
+        return False
 
 
 def node_map(topology):
@@ -82,7 +94,7 @@ def _describe(pid, words, nodes):
         return None  # it has exited, or is not part of this lab
     return QemuProcess(
         identity, node, boot, _value(words, b"-uuid").lower(), _guest_name(words),
-        b"-incoming" in words,
+        b"-incoming" in words, any(b"/.clusterd-secondary-" in word for word in words),
     )
 
 

@@ -18,6 +18,8 @@ with `t` in seconds of CLOCK_BOOTTIME, which is also the clock of process start 
     gap          No scan took place for more than MAX_GAP seconds.
     end          The summary: scans, longest_gap, result, reasons (the violations).
 
+The secondary of a fault-tolerant VM counts as running from the first frame that it sends (F3).
+
 The result is "failed" after a violation. Otherwise it is "inconclusive" after a gap, because a
 violation could have been missed, or else "ok". A process that the image lock rejects can be too
 short-lived for the scans, so the witness also reads QEMU's logs. The holder of such a lock is
@@ -129,6 +131,7 @@ class Witness:
         self._alive = processes
 
     def _find_duplicates(self, processes):
+        processes = {i: p for i, p in processes.items() if not p.secondary or p.has_sent()}
         duplicates = _duplicates(processes)
         if duplicates:
             # A scan is not atomic. Only processes that a second scan still finds have certainly
@@ -141,7 +144,7 @@ class Witness:
             key = frozenset(process.identity for process in copies)
             if key in self._reported:
                 continue
-            if sum(not process.incoming for process in copies) >= 2:
+            if sum(process.secondary or not process.incoming for process in copies) >= 2:
                 self._report_duplicate(key, uuid, copies, "processes")
             else:
                 self._check_migration(key, uuid, copies)

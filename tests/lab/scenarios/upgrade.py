@@ -18,7 +18,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, view  # noqa: E402
+from clusterlab import backups, generated_vms, view  # noqa: E402
 from clusterlab.declarations import MIGRATION  # noqa: E402
 from clusterlab.node import HOOK  # noqa: E402
 from clusterlab.notices import has, select  # noqa: E402
@@ -57,6 +57,14 @@ class Upgrade:
         path = pathlib.Path(self.home.topology.directory, "declarations/lab.yaml")
         path.write_text(path.read_text().replace(HEALTH, NEW_HEALTH))
         return self.home.ctl_json("n1", "apply", "-f", str(path))
+
+    def try_fault_tolerance(self):
+        """Returns the Reply of n1 to a dry run that declares a fault-tolerant VM."""
+        return generated_vms.apply(
+            self.home, "--dry-run",
+            storage={"files": {"directory": self.home.topology.shared_directory}},
+            vms={"pair": {"memory": "64MiB", "fault_tolerant": True, "state": "stopped",
+                          "disks": {"vda": {"size": "16MiB"}}}})
 
     def level(self, site):
         return view.status(site, "n1")["cluster"]["feature_level"]
@@ -161,11 +169,18 @@ def body(scenario):
             expect(reply.rejected("feature_level_too_low"), f"the new field is too early: {reply}")
             expect(not lab.greetings(home), "the new message is too early")
 
+        if old_level < 3:
+            reply = lab.try_fault_tolerance()
+            expect(reply.rejected("feature_level_too_low"), f"it is too early for a pair: {reply}")
+
         lab.upgrade(home, "n3")
         if IS_PATCHED:
             wait_until(lambda: lab.level(home) == old_level + 1 and lab.greetings(home), DEADLINE,
                        "the level has risen, and the new message is logged", 0.5)
         lab.require_protection()
+        reply = lab.try_fault_tolerance()
+        expect(reply.rejected("config_fault_tolerance_needs_qemu"),
+               f"the nodes now report their QEMU, which is too old for a pair: {reply}")
         mixed_sites(lab)
 
         if IS_PATCHED:
