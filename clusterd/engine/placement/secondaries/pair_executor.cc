@@ -31,7 +31,6 @@ void PairExecutor::on(StepContext& context, const ReportPair& event) {
   const auto store = [&](Exchange& exchange) {
     if (exchange.reply && exchange.reply->status == PairStatus::failed) return;
     exchange.reply = event;
-    exchange.replied_at = context.cluster_now();
   };
   if (const auto own = secondaries_.find(event.vm);
       own != secondaries_.end() && own->second.secondary == event.secondary) {
@@ -128,15 +127,14 @@ void PairExecutor::disconnect(StepContext& context, const VmId& id, const VmStat
   context.emit(ControlPrimary{id, *voided, PrimaryAction::disconnect, vm.name});
 }
 
-void PairExecutor::report(StepContext& context, const Secondary& secondary,
-                          const Exchange& exchange) {
+void PairExecutor::report(StepContext& context, const Secondary& secondary, Exchange& exchange) {
   if (!exchange.reply) return;
   const PairStatus status = exchange.reply->status;
   const bool is_progress =
       status == PairStatus::copying ||
       (status == PairStatus::synchronized && secondary.phase == SecondaryPhase::synchronized);
-  if (is_progress && secondary.measured_at >= exchange.replied_at) return;
   context.propose(*exchange.reply);
+  if (is_progress) exchange.reply.reset();  // if this report is lost, the next one replaces it
 }
 
 }  // namespace clusterd

@@ -40,9 +40,8 @@ class PairExecutor {
   struct Exchange {
     OpId secondary;
     std::optional<ReportPair> reply{};
-    ClusterTime replied_at{};
 
-    CLUSTERD_FIELDS(s.secondary, s.reply, s.replied_at);
+    CLUSTERD_FIELDS(s.secondary, s.reply);
   };
   struct Primary {
     PairLink link = PairLink::unknown;
@@ -57,7 +56,7 @@ class PairExecutor {
                                 Primary& local);
   static void connect(StepContext& context, const VmId& id, const VmState& vm, Primary& local);
   static void disconnect(StepContext& context, const VmId& id, const VmState& vm, Primary& local);
-  static void report(StepContext& context, const Secondary& secondary, const Exchange& exchange);
+  static void report(StepContext& context, const Secondary& secondary, Exchange& exchange);
 
   DomainCache& domains_;
   std::map<VmId, Primary> primaries_;
