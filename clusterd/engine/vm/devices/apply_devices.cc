@@ -240,6 +240,8 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
     if (key != kMemoryKey) {
       record(state, EventKind::configuration, node, report.vm,
              change_notice(vm.name, key, before, signature_of(device)));
+      // Even if the change is declared, a secondary would replace the disk of the start (F5).
+      if (is_replicable(vm)) vm.fault_tolerance->run->xml = {};
     } else if (before != nullptr && device && before->details != device->signature.details &&
                !is_replicable(vm)) {
       vm.live.disk_sizes.clear();  // another QEMU process, which may have a snapshot's disk sizes

@@ -13,9 +13,11 @@ namespace clusterd {
 // the cloud-init seed, which a fault-tolerant guest only reads. Cannot fail.
 [[nodiscard]] std::vector<std::string> replicated_disks(const VmDeclaration& vm);
 
-// Returns whether the VM runs, or would start, with other devices than the declared ones (R31).
+// Returns whether the VM runs, or would start, with other devices than the declared ones (R31), or
+// than those of its start. The XML of a run is dropped when it no longer describes the guest.
 [[nodiscard]] inline bool has_changed_devices(const VmState& vm) {
-  return !vm.definition.changes.empty() || !vm.live.ejected.empty();
+  return !vm.definition.changes.empty() || !vm.live.ejected.empty() ||
+         (is_replicable(vm) && vm.fault_tolerance->run->xml.size() == 0);
 }
 
 // Returns the errors of the fault-tolerant VMs in `next`, and warnings for each new one. A VM that
