@@ -182,6 +182,18 @@ bool PairWorkload::wind_up() {
   return false;
 }
 
+void PairWorkload::unblock() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  SimWorld& world = cluster_.env().world;
+  for (const auto& [id, vm] : best->state().vms.in(VmSet::fault_tolerant)) {
+    for (const NodeId node : world.active_on(id)) {
+      if (!is_replicable(vm) || world.host(node).domains.at(id).replicable) continue;
+      cluster_.send(best->id(), VmCommand{vm.name, VmCommandKind::restart, false});
+    }
+  }
+}
+
 void PairWorkload::check(Prng& /*prng*/) {
   const SimOptions& options = cluster_.options();
   SimWorld& world = cluster_.env().world;

@@ -25,6 +25,8 @@ class PairWorkload final : public Actor {
   void quiet() override { quiet_ = true; }
   // Sets the key again, and restarts a VM that runs without it.
   [[nodiscard]] bool wind_up() override;
+  // Restarts a VM whose QEMU was replaced by a revert with virsh, as its alarm advises.
+  void unblock() override;
   // Requires that each VM which the status calls protected survives the loss of its primary.
   void check(Prng& prng) override;
 
