@@ -234,6 +234,9 @@ class ColoDriver final : public libvirt::PairDriver,
           require(require(keys()).open(key_owner(request.vm, request.secondary),
                                        {.key = endpoint.sealed_with, .content = endpoint.key}));
       Session session(options_.uri, calls_);
+      if (!domain::read_pair_metadata(require(block::running_xml(session, request.vm)))) {
+        throw Failure{rejected, "its QEMU was not started with fault tolerance. Restart the VM"};
+      }
       qemu.add_monitor(session);
       qemu.connect(kConnectTimeout);
       connect_primary(qemu, request, key,

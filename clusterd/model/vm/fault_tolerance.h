@@ -74,8 +74,10 @@ struct Secondary {
 
 // A run of the guest that can have a secondary. It lasts through takeovers.
 struct ReplicableRun {
-  CompressedText xml;  // as declared at the start; a secondary needs the same devices
-  std::string disk;    // the target of the disk that the guest writes, such as vda
+  // The domain as it was declared at the start, because a secondary needs the same devices. It is
+  // empty once the running devices have changed.
+  CompressedText xml;
+  std::string disk;  // the target of the disk that the guest writes, such as vda
   bool reports_panics = false;
   ClusterTime since;
   bool paired = false;  // it has had a secondary
