@@ -26,7 +26,8 @@ from clusterlab.write_client import Writer  # noqa: E402
 
 # Each has a method in Faults. The word after the hyphen names the node that it hits.
 KINDS = [f"{fault}-{role}" for fault in ("power", "isolate", "qemu", "daemon", "libvirt", "drain")
-         for role in ("primary", "secondary")] + ["sever-primary", "disk-primary", "migrate-primary"]
+         for role in ("primary", "secondary")]
+KINDS += ["sever-primary", "disk-primary", "migrate-primary"]  # the last two need a protected pair
 DISK_PORT = 49214  # the last but one of libvirt's migration ports
 RESTARTING = {"power-primary", "isolate-primary", "qemu-primary"}
 

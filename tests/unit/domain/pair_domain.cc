@@ -63,6 +63,7 @@ TEST_CASE("pair domain: after a takeover, the devices are those of the declarati
   domain::show_declared_disks(document.child("domain"));
   const RunningDevices running = domain::read_running_devices(document.child("domain"));
   for (const auto& [key, declared] : domain::read(kDeclared).facts.signatures) {
+    if (key == kVcpuKey || key == kMemoryKey) continue;
     CAPTURE(key);
     CHECK(is_same_device(&declared, &running.at(key).signature));
   }

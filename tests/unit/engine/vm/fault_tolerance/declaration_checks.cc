@@ -116,12 +116,13 @@ TEST_CASE_METHOD(PairCluster, "fault tolerance: a forecast follows the secondary
   state().config = next;
   FaultTolerance& pair = vm_state("web").fault_tolerance.emplace();
   pair.declared = true;
-  pair.run.emplace();
+  pair.run.emplace().xml = "<domain/>";
   pair.secondary = {.host = host("n2"),
                     .primary = host("n1"),
                     .generation = vm_state("web").generation,
                     .phase = SecondaryPhase::synchronized};
   const auto target = [&](const Forecast& result) {
+    CAPTURE(result.drain_problems);
     REQUIRE(result.feasible);
     REQUIRE(result.actions.size() == 1);
     return result.actions.front().to;
