@@ -29,6 +29,7 @@ void write_pair_attributes(pugi::xml_node element, const PairMetadata& metadata)
   put_attribute(element, "copy", metadata.copy);
   put_attribute(element, "replaces", metadata.replaces);
   put_attribute(element, "inode", std::to_string(metadata.inode));
+  put_attribute(element, "replaced_inode", std::to_string(metadata.replaced_inode));
 }
 
 void write_pair_metadata(pugi::xml_node domain, const PairMetadata& metadata) {
@@ -75,6 +76,7 @@ Result<std::string> primary_domain(const std::string& xml, const std::string& di
   }
   for (const pugi::xml_node& interface : domain.child("devices").children("interface")) {
     put_attribute(ensure_child(interface, "driver"), "name", "qemu");
+    interface.child("driver").remove_attribute("queues");
   }
   // These offloads enlarge the header of a packet, and colo-compare then sends it without a delay
   // (parse_packet_early() in QEMU 11.1).
@@ -108,7 +110,8 @@ std::optional<PairMetadata> read_pair_metadata(const pugi::xml_node& domain) {
                       element.attribute("seed").value(),
                       element.attribute("copy").value(),
                       element.attribute("replaces").value(),
-                      element.attribute("inode").as_ullong()};
+                      element.attribute("inode").as_ullong(),
+                      element.attribute("replaced_inode").as_ullong()};
 }
 
 std::optional<PairMetadata> read_pair_metadata(const std::string& xml) {

@@ -20,16 +20,17 @@ struct PairMetadata {
   std::string declared{};     // its path in the declaration
   std::string format{};       // of that file, such as qcow2
   std::string seed{};         // the target of a disk that is only declared as writable; or empty
-  // These three are set if the domain was started as a secondary.
-  std::string copy{};       // the path of its own disk until it takes over
-  std::string replaces{};   // `declared` without symbolic links
-  std::uint64_t inode = 0;  // of the copy
+  // These four are set if the domain was started as a secondary.
+  std::string copy{};                // the path of its own disk until it takes over
+  std::string replaces{};            // `declared` without symbolic links
+  std::uint64_t inode = 0;           // of the copy
+  std::uint64_t replaced_inode = 0;  // of the primary's file
 };
 
 // Returns the XML of a primary whose replicated disk has the target `disk`. Every other writable
-// disk becomes read-only, the disk pauses the guest on an error, and the interfaces use neither
-// vhost nor tunnel offloads, which would bypass QEMU's filters. Fails if `xml` has no such disk in
-// a file.
+// disk becomes read-only, the disk pauses the guest on an error, and the interfaces have one queue
+// and neither vhost nor tunnel offloads, as QEMU's filters require. Fails if `xml` has no such disk
+// in a file.
 [[nodiscard]] Result<std::string> primary_domain(const std::string& xml, const std::string& disk);
 
 // Returns the XML of a secondary, which uses `metadata.copy` and waits for an incoming migration.

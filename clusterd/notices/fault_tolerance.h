@@ -26,6 +26,10 @@ CLUSTERD_NOTICE(config_fault_tolerance_still_runs, (vm),
                 "{vm} still runs as a fault-tolerant VM, which cannot have a backup policy, a "
                 "recovery plan, a resource or an affinity rule. Run `clusterctl vm restart {vm}` "
                 "first");
+CLUSTERD_NOTICE(config_fault_tolerance_other_disk, (vm),
+                "with another disk file, {vm} has no secondary and cannot be drained until "
+                "`clusterctl vm restart {vm}`");
+CLUSTERD_NOTICE(feature_restore, (), "a restore that has not ended");
 CLUSTERD_NOTICE(feature_backup_policy, (), "a backup policy");
 CLUSTERD_NOTICE(feature_recovery_plan, (), "a recovery plan");
 CLUSTERD_NOTICE(feature_resources, (), "OCF resources");
@@ -83,6 +87,9 @@ CLUSTERD_NOTICE(unprotected_until_restart, (vm),
 CLUSTERD_NOTICE(unprotected_changed_devices, (vm),
                 "its devices were changed outside clusterd. Declare them (see `clusterctl vm diff "
                 "{vm}`), and restart it");
+CLUSTERD_NOTICE(unprotected_other_disk, (vm),
+                "its declaration names another disk file than the one that it was started with. "
+                "Run `clusterctl vm restart {vm}`");
 CLUSTERD_NOTICE(unprotected_vm_busy, (), "the guest is not running, or has an open operation");
 CLUSTERD_NOTICE(unprotected_cleanup, (node, problem),
                 "the last secondary on {node} has not been removed yet{problem:? (%)}");

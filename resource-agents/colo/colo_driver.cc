@@ -150,7 +150,7 @@ class ColoDriver final : public libvirt::PairDriver,
     return pid != 0 && libvirt::open_qemu({vm, "", pid});
   }
 
-  Status remove_copies(Session& session, VmId vm, const std::string& xml) override {
+  Status remove_copies(Session& session, VmId vm, OpId start, const std::string& xml) override {
     pugi::xml_document document;
     document.load_string(xml.c_str());
     for (const auto& file :
@@ -158,7 +158,7 @@ class ColoDriver final : public libvirt::PairDriver,
       const std::string path = file.attribute().value();
       const auto user = storage_user(session, xml, path);
       const Status removed =
-          user ? remove_copies_beside(path, vm, std::nullopt, user.value()) : user.error();
+          user ? remove_copies_beside(path, vm, start, user.value()) : user.error();
       if (!removed) return removed;
     }
     return ok_status();

@@ -5,6 +5,7 @@
 #include <fmt/core.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include <filesystem>
 
@@ -58,6 +59,19 @@ Status require_space(const Descriptor& file, const struct stat& status, const st
                            path, available >> 20, needed >> 20)};
 }
 
+// Opens the file, because NFS may answer stat() from its cache.
+bool has_inode(const std::string& path, std::uint64_t inode) {
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  struct stat status {};
+  return ::fstat(file.get(), &status) == 0 && status.st_ino == inode;
+}
+
+// No secondary can create or rename a copy in such a directory.
+bool is_closed_to_copies(const fs::path& directory) {
+  return ::faccessat(AT_FDCWD, directory.c_str(), W_OK, AT_EACCESS) != 0 &&
+         (errno == EACCES || errno == EROFS);
+}
+
 }  // namespace
 
 Result<block::StorageUser> storage_user(libvirt::Session& session, const std::string& xml,
@@ -107,35 +121,38 @@ Result<domain::PairMetadata> create_copy(domain::PairMetadata disk, VmId vm, OpI
     return system_error("cannot create " + disk.copy, errno);
   }
   disk.inode = created.st_ino;
+  disk.replaced_inode = status.st_ino;
   return disk;
 }
 
 Status install_copy(const domain::PairMetadata& disk, const block::StorageUser& user) {
   const block::ActingAs acting(user);
+  // Otherwise the primary's file would remain under another name, and look like the current disk.
+  if (!has_inode(disk.replaces, disk.replaced_inode) && !has_inode(disk.replaces, disk.inode)) {
+    return Error{disk.replaces + " cannot be opened, or is no longer the primary's file"};
+  }
   // NFS may also report ENOENT for a rename that it has repeated.
   if (::rename(disk.copy.c_str(), disk.replaces.c_str()) != 0 && errno != ENOENT) {
     return system_error("cannot rename " + disk.copy + " to " + disk.replaces, errno);
   }
   if (const Status synced = sync_directory_of(disk.replaces); !synced) return synced;
-  struct stat status {};
-  if (::stat(disk.declared.c_str(), &status) == 0 && status.st_ino == disk.inode)
-    return ok_status();
+  if (has_inode(disk.declared, disk.inode)) return ok_status();
   return Error{"the copy " + disk.copy + " is not at " + disk.declared + " after its renaming"};
 }
 
-Status remove_copies_beside(const std::string& path, VmId vm, std::optional<OpId> before,
+Status remove_copies_beside(const std::string& path, VmId vm, OpId before,
                             const block::StorageUser& user) {
   const block::ActingAs acting(user);
   std::error_code error;
   const fs::path directory = fs::weakly_canonical(path, error).parent_path();
   if (error) return system_error("cannot find " + path, error.value());
   const auto names = list_directory(directory, IfMissing::empty);
-  if (!names) return names.error();
+  if (!names) return is_closed_to_copies(directory) ? ok_status() : names.error();
   const std::string prefix = copy_prefix(vm);
   for (const std::string& name : names.value()) {
     const auto id =
         name.starts_with(prefix) ? TaskId::parse(name.substr(prefix.size())) : std::nullopt;
-    if (!id || (before && id->entry >= *before)) continue;
+    if (!id || id->entry >= before) continue;
     if (const Status removed = remove_file(directory / name); !removed) return removed;
   }
   return ok_status();

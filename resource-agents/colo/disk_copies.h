@@ -5,7 +5,6 @@
 // the storage denies that to root.
 #pragma once
 
-#include <optional>
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -29,13 +28,12 @@ namespace clusterd::colo {
                                                        const std::string& scratch);
 
 // Renames the copy to the declared file, durably. Succeeds if that has happened before, and fails
-// if the copy was removed.
+// if the copy was removed, or if the primary's file was renamed or replaced.
 [[nodiscard]] Status install_copy(const domain::PairMetadata& disk, const block::StorageUser& user);
 
-// Removes the VM's copies beside the file `path`: all, or those of the secondaries before `before`.
-// Succeeds if the file or its directory is missing.
-[[nodiscard]] Status remove_copies_beside(const std::string& path, VmId vm,
-                                          std::optional<OpId> before,
+// Removes the copies beside the file `path` of the VM's secondaries before the log entry `before`.
+// Succeeds if the file or its directory is missing, or if `user` can neither list nor write that.
+[[nodiscard]] Status remove_copies_beside(const std::string& path, VmId vm, OpId before,
                                           const block::StorageUser& user);
 
 }  // namespace clusterd::colo

@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "clusterd/os/migration_ports.h"
 #include "resource-agents/colo/pair_parts.h"
 
@@ -15,6 +17,18 @@ using enum Failure::Kind;
 constexpr const char* kHiddenOverlay = "pair-hidden";
 constexpr const char* kActiveOverlay = "pair-active";
 constexpr const char* kReplication = "pair-replication";
+// This character device exists while a takeover may have overlapped a checkpoint. It tells that to
+// a later attempt, which cannot receive the event of the earlier one.
+constexpr const char* kUnverified = "pair-unverified";
+
+void add_null_device(PairQemu& qemu, const std::string& id) {
+  qemu.run("chardev-add", {{"id", id}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
+}
+
+bool is_unverified(PairQemu& qemu) {
+  return std::ranges::any_of(qemu.run("query-chardev"),
+                             [](const Json& device) { return device.at("label") == kUnverified; });
+}
 
 void create_image(PairQemu& qemu, const Json& options) {
   qemu.run("blockdev-create", {{"job-id", "pair-create"}, {"options", options}});
@@ -85,8 +99,7 @@ SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
   if (const auto netdev = guest_netdev(qemu)) {
     for (const std::string queue : {"tx", "rx"}) {
       const std::string id = "pair-drop-" + queue;
-      qemu.run("chardev-add",
-               {{"id", id}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
+      add_null_device(qemu, id);
       qemu.run("object-add", {{"qom-type", "filter-redirector"},
                               {"id", id},
                               {"netdev", *netdev},
@@ -127,12 +140,15 @@ SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
 
 void leave_primary(PairQemu& qemu) {
   qemu.sever_peer();
+  if (is_unverified(qemu))
+    throw Failure{rejected, "an earlier attempt may have loaded a part of a checkpoint"};
   const Json colo = qemu.run("query-colo-status");
   bool was_idle = true;
   if (colo.at("mode") == "secondary") {
     was_idle = await_last_checkpoint(qemu);
     qemu.attempt("nbd-server-stop");  // rejected if an earlier attempt has stopped it
     require_sound_disk(qemu);
+    if (!was_idle) add_null_device(qemu, kUnverified);
     qemu.run("x-colo-lost-heartbeat");
   } else if (colo.at("last-mode") != "secondary") {
     throw Failure{rejected, "the secondary has received no checkpoint"};
@@ -144,7 +160,10 @@ void leave_primary(PairQemu& qemu) {
     return graph.contains(kReplication) && graph.at(kReplication).size() == 1 &&
            graph.at(kReplication).front() != kActiveOverlay;
   });
-  if (!was_idle) require_no_late_checkpoint(qemu);
+  if (!was_idle) {
+    require_no_late_checkpoint(qemu);
+    qemu.run("chardev-remove", {{"id", kUnverified}});
+  }
   const auto graph = block_graph(qemu);
   for (const char* overlay : {kActiveOverlay, kHiddenOverlay}) {
     if (graph.contains(overlay)) qemu.run("blockdev-del", {{"node-name", overlay}});

@@ -474,6 +474,10 @@ try {
   await checkDetails(browser, "standby", "/vms/shop2", ["#replica [data-state=late]"]);
   await checkDetails(browser, "mirrors", "/vms/db1",
     ["#vm [data-code=alarm_mirror_degraded] .advice", "#mirrors [data-state=degraded]"]);
+  await checkDetails(browser, "pairs", "/vms/web1",
+    ["#fault-tolerance[data-state=protected]:has-text('231'):has-text('45%')"]);
+  await checkDetails(browser, "pairs", "/vms/db1",
+    ["#fault-tolerance[data-state=unprotected]", "#vm [data-code=alarm_vm_not_fault_tolerant]"]);
   await checkDetails(browser, "lost", "/nodes/n1",
     ["#node [data-code=alarm_node_fencing]", "[data-device=bmc-n1]"]);
   await checkDetails(browser, "duplicate", "/vms", ["#vms tr:first-child#vm-db2"]);

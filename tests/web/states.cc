@@ -218,6 +218,24 @@ ClusterState mirrors() {
   return cluster.build();
 }
 
+// web1 is protected, and db1 was started before it was declared as fault tolerant.
+ClusterState pairs() {
+  ClusterBuilder cluster = cluster_of(2, 3);
+  cluster.vm_state("db1").fault_tolerance = FaultTolerance{.declared = true};
+  VmState& vm = cluster.vm_state("web1");
+  const NodeId second(2);
+  vm.fault_tolerance = FaultTolerance{
+      .declared = true,
+      .run = ReplicableRun{.xml = "<domain/>"},
+      .secondary = Secondary{.host = {second, cluster.state().nodes.at(second).boot},
+                             .primary = vm.holders.begin()->first,
+                             .generation = vm.generation,
+                             .phase = SecondaryPhase::synchronized,
+                             .measured = {.checkpoints_per_minute = 231, .paused_permille = 450},
+                             .measured_at = ClusterTime{kNow}}};
+  return cluster.build();
+}
+
 // The standby of a plan, of which one replica is late. Returns the reports in `local`.
 ClusterState standby(LocalView& local) {
   ClusterBuilder cluster = cluster_of(2, 1);
@@ -327,6 +345,7 @@ int main(int count, char** arguments) {
       {"duplicate", duplicate},
       {"backups", backups},
       {"mirrors", mirrors},
+      {"pairs", pairs},
       {"large", large},
       {"alone", healthy},
       {"guest", [&] { return with_guest(healthy(), local); }},

@@ -225,7 +225,8 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
                                 xml.error().message);
   }
   if (request.removes_copies && context.pairs != nullptr) {
-    if (const Status gone = context.pairs->remove_copies(session, request.vm, xml.value()); !gone) {
+    const Status gone = context.pairs->remove_copies(session, request.vm, request.op, xml.value());
+    if (!gone) {
       return resolve_failed_start(session, context, request, StartError::storage_unavailable,
                                   gone.error().message);
     }

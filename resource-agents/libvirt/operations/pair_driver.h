@@ -45,8 +45,10 @@ class PairDriver {
   // Returns whether the guest has panicked in this run. A checkpoint hides that from libvirt.
   [[nodiscard]] virtual bool has_panicked(VmId vm) const = 0;
 
-  // Removes the copies that secondaries have left beside the disks in `xml`. Fails if one remains.
-  [[nodiscard]] virtual Status remove_copies(Session& session, VmId vm, const std::string& xml) = 0;
+  // Removes the copies that the secondaries before the operation `start` have left beside the disks
+  // in `xml`. Fails if one remains. A call that has hung spares the secondaries of a later run.
+  [[nodiscard]] virtual Status remove_copies(Session& session, VmId vm, OpId start,
+                                             const std::string& xml) = 0;
   // Waits up to three seconds until no checkpoint pauses the guest, which would miss a request to
   // shut down.
   virtual void await_disconnection(VmId vm) = 0;

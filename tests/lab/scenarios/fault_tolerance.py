@@ -53,7 +53,7 @@ class Faults:
         since = view.last_event(self.cluster, via)
         other, = set(self.cluster.nodes) - {node, via}
         network.partition(self.cluster.topology, [[node], [other]], ["c"])
-        self._wait_event(via, since, "secondary_voided")
+        self.wait_event(via, since, "secondary_voided")
 
     def disk(self, node, via):
         """Fails the secondary's disk, while the checkpoints continue. QEMU aborts if it takes one
@@ -63,14 +63,14 @@ class Faults:
         host.run(["nft", "-f", "-"], stdin_text=(
             "table inet disk { chain out { type filter hook output priority 0;"
             f" tcp dport {DISK_PORT} reject with tcp reset; }}; }}"))
-        self._wait_event(via, since, "secondary_voided", "takeover_completed")
+        self.wait_event(via, since, "secondary_voided", "takeover_completed")
         host.run(["nft", "delete", "table", "inet", "disk"])
 
     def qemu(self, node, via):
         since = view.last_event(self.cluster, via)
         wait_until(lambda: self.lab.qemu(node), DEADLINE, f"{node} has a QEMU", 0.02)
         self.lab.qemu(node).identity.signal(signal.SIGKILL)
-        self._wait_event(via, since, "secondary_voided", "takeover_completed")
+        self.wait_event(via, since, "secondary_voided", "takeover_completed")
 
     def daemon(self, node, _via):
         self._restart(node, "clusterd")
@@ -112,7 +112,7 @@ class Faults:
                     and view.node_state(self.cluster, via, node) != "online")
         wait_until(is_replaced, DEADLINE, f"{VM} runs without {node}", 0.5)
 
-    def _wait_event(self, via, since, *codes):
+    def wait_event(self, via, since, *codes):
         wait_until(lambda: any(event["code"] in codes
                                for event in view.events(self.cluster, via, since)),
                    DEADLINE, f"the history has one of {codes}", 0.5)
@@ -178,6 +178,23 @@ def check_status(lab):
     print(lab.cluster.ctl_result("n1", "status").stdout, flush=True)
 
 
+def check_renamed_disk(lab, writer):
+    """A takeover that created the declared file again would leave the renamed one outdated."""
+    primary, secondary = lab.wait_protected()
+    since, connections = view.last_event(lab.cluster, secondary), writer.connections
+    disk, = lab.storage.glob(f"{VM}*vda*")
+    renamed = disk.rename(disk.with_name("renamed"))
+    lab.qemu(primary).identity.signal(signal.SIGKILL)
+    Faults(lab).wait_event(secondary, since, "takeover_failed", "secondary_voided",
+                           "takeover_completed")
+    expect(not disk.exists(), "the secondary has not created the file again")
+    renamed.rename(disk)
+    lab.wait_protected()
+    writer.reconnect(connections)
+    writer.wait_progress(DEADLINE)
+    writer.require_complete()
+
+
 def body(scenario):
     seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
     chance = random.Random(seed)
@@ -195,6 +212,9 @@ def body(scenario):
                           (f", {delay:.1f} s into the synchronization" if early else ""))
             inject(scenario, faults, writer, kind, delay)
         check_status(lab)
+
+        scenario.step("a secondary does not take over from a renamed disk file")
+        check_renamed_disk(lab, writer)
 
         scenario.step("without the key, the VM starts from the declared file, which is current")
         lab.declare(False)

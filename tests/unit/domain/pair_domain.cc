@@ -17,7 +17,8 @@ const std::string kDeclared =
     domain_text('a', file_disk("/san/a.qcow2", "<driver name='qemu' type='qcow2'/>") +
                          disk_text("file", "<source file='/san/seed'/>", "sda") +
                          "<interface type='bridge'><mac address='52:54:00:00:00:01'/>"
-                         "<source bridge='br0'/><model type='virtio'/></interface>");
+                         "<source bridge='br0'/><model type='virtio'/>"
+                         "<driver queues='2'/></interface>");
 
 bool has(const std::string& xml, const char* xpath) {
   pugi::xml_document document;
@@ -38,7 +39,7 @@ TEST_CASE("pair domain: a primary writes only its replicated disk, and uses no v
   const std::string xml = domain::primary_domain(kDeclared, "vda").value();
   CHECK(has(xml, "//disk[target/@dev='vda' and not(readonly)]/driver[@error_policy='stop']"));
   CHECK(has(xml, "//disk[target/@dev='sda']/readonly"));
-  CHECK(has(xml, "//interface/driver[@name='qemu']"));
+  CHECK(has(xml, "//interface/driver[@name='qemu' and not(@queues)]"));
   CHECK(has(xml, "//*[@value='virtio-net-device.host_tunnel=off']"));
   const domain::PairMetadata metadata = domain::read_pair_metadata(xml).value();
   CHECK_FALSE(metadata.is_secondary);

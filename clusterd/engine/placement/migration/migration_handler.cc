@@ -1,5 +1,7 @@
 #include "clusterd/engine/placement/migration/migration_handler.h"
 
+#include <algorithm>
+
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
@@ -63,6 +65,17 @@ void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& l
   } else {
     context.wake_at(local.cancel_at);
   }
+}
+
+// Only its daemon can disconnect a primary (F2). Until that returns, the guest would stall without
+// its void secondary.
+bool keeps_primary_running(const StepContext& context, const VmState& vm,
+                           const VmOperation& operation) {
+  const bool is_removal = vm.stale_target && vm.stale_target->id == operation.id;
+  return is_removal && is_replicable(vm) && !context.stopping() &&
+         std::ranges::any_of(vm.holders, [&](const auto& holder) {
+           return context.state().view.daemon_down.contains(holder.first.node);
+         });
 }
 
 // A copy that libvirt cannot resume before the deadline is destroyed, and the VM is restarted. So
@@ -137,7 +150,7 @@ void MigrationHandler::dispatch(StepContext& context, const VmId& id, const VmSt
   const bool is_urgent = operation.kind == VmOpKind::migrate_finish && !is_replicable(vm);
   if (!is_urgent && !context.may_begin(operation.id)) return;
   if (operation.kind == VmOpKind::migrate) return admit(context, id, operation);
-  if (begun) return;
+  if (begun || keeps_primary_running(context, vm, operation)) return;
   if (operation.kind != VmOpKind::migrate_cleanup && view_blocker(context.state())) return;
   LocalVmOperation& local = executor_.begin(context, id, operation);
   if (context.begin_once(operation.id)) {

@@ -11,7 +11,8 @@ namespace clusterd {
 namespace {
 
 // Returns why the loss of the primary might not be followed by a takeover.
-std::optional<Notice> doubt_about(const ClusterState& state, const VmState& vm, ClusterTime now) {
+std::optional<Notice> doubt_about(const ClusterState& state, const VmId& id, ClusterTime now) {
+  const VmState& vm = state.vms.at(id);
   const Secondary& secondary = *secondary_of(vm);
   if (auto blocker = start_blocker(state)) return blocker;
   if (!is_reporting(state, secondary.primary) ||
@@ -23,13 +24,12 @@ std::optional<Notice> doubt_about(const ClusterState& state, const VmState& vm, 
   if (loss.halted || loss.unconfirmed.contains(primary)) {
     return notice::unprotected_unfenceable(node_name(state, primary));
   }
-  const auto excluded = hard_exclusion(state, vm, secondary.host.node, NodePurpose::start);
-  if (!excluded) return std::nullopt;
-  return notice::secondary_node_unfit(node_name(state, secondary.host.node), describe(*excluded));
+  return continuation_blocker(state, id);
 }
 
-FaultToleranceReport report_pair(const ClusterState& state, const VmState& vm, ClusterTime now) {
+FaultToleranceReport report_pair(const ClusterState& state, const VmId& id, ClusterTime now) {
   using enum FaultToleranceState;
+  const VmState& vm = state.vms.at(id);
   const Secondary& secondary = *secondary_of(vm);
   FaultToleranceReport report{synchronizing, node_name(state, secondary.host.node),
                               describe_secondary(state, vm)};
@@ -44,7 +44,7 @@ FaultToleranceReport report_pair(const ClusterState& state, const VmState& vm, C
     report.reason = notice::takeover_pending(vm.name, report.secondary);
     return report;
   }
-  report.reason = doubt_about(state, vm, now);
+  report.reason = doubt_about(state, id, now);
   report.state = report.reason ? unprotected : protected_;
   if (report.reason) return report;
   report.checkpoints_per_minute = secondary.measured.checkpoints_per_minute;
@@ -62,7 +62,7 @@ std::optional<FaultToleranceReport> report_fault_tolerance(const ClusterState& s
   if (!vm.fault_tolerance->declared) {
     return FaultToleranceReport{.reason = notice::unprotected_not_declared(vm.name)};
   }
-  if (secondary_of(vm) != nullptr) return report_pair(state, vm, now);
+  if (secondary_of(vm) != nullptr) return report_pair(state, id, now);
   if (!active_on(vm) || !should_run(vm)) return FaultToleranceReport{};
   const auto blocker = view_blocker(state);
   if (blocker && is_replicable(vm) && vm.fault_tolerance->run->paired) {

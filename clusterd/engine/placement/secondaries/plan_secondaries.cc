@@ -200,7 +200,7 @@ std::optional<Body> plan_addition(const ClusterState& state, const VmId& id,
 
 std::optional<Notice> secondary_blocker(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
-  if (has_changed_devices(vm)) return notice::unprotected_changed_devices(vm.name);
+  if (auto changed = device_blocker(state, vm)) return changed;
   if (!is_replicable(vm)) return notice::unprotected_until_restart(vm.name);
   if (const Secondary* secondary = secondary_of(vm)) {
     return notice::secondary_exists(vm.name, node_name(state, secondary->host.node));
@@ -230,12 +230,17 @@ std::optional<Notice> check_secondary_node(const ClusterState& state, const VmId
 
 std::optional<Notice> takeover_blocker(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
-  const NodeBoot& host = secondary_of(vm)->host;
   if (synchronized_secondary(vm) == nullptr) return notice::secondary_not_current(vm.name);
   if (!vm.holders.empty()) {
     return notice::takeover_primary_may_run(vm.name,
                                             node_name(state, vm.holders.begin()->first.node));
   }
+  return continuation_blocker(state, id);
+}
+
+std::optional<Notice> continuation_blocker(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  const NodeBoot& host = secondary_of(vm)->host;
   if (auto unsafe = disk_blocker(state, id, vm)) return unsafe;
   const auto excluded = hard_exclusion(state, vm, host.node, NodePurpose::start);
   if (!excluded) return std::nullopt;

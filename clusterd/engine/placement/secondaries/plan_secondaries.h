@@ -13,7 +13,7 @@
 namespace clusterd {
 
 // Returns why the VM cannot get a secondary on any node now, or nullopt. `apply` may use this and
-// the next two functions, because they ignore all preferences and delays.
+// the next three functions, because they ignore all preferences and delays.
 [[nodiscard]] std::optional<Notice> secondary_blocker(const ClusterState& state, const VmId& id);
 // Returns the hard constraint that a new secondary would violate on `node`, or nullopt.
 // Precondition: there is no secondary_blocker().
@@ -21,6 +21,8 @@ namespace clusterd {
                                                          NodeId node);
 // Returns why the VM's secondary must not take over now (F1), or nullopt. Precondition: it has one.
 [[nodiscard]] std::optional<Notice> takeover_blocker(const ClusterState& state, const VmId& id);
+// Returns the part of that which the end of the primary would not remove, or nullopt.
+[[nodiscard]] std::optional<Notice> continuation_blocker(const ClusterState& state, const VmId& id);
 
 // Returns the node of the VM's next secondary, or why it does not get one now. The starts and the
 // drains in `plan` have precedence.

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/config/relations.h"
 #include "clusterd/model/config/storage_queries.h"
@@ -21,13 +22,16 @@ bool is_stateless(const Need& need) {
   return need.kind == definition;
 }
 
+bool is_file(const Need& need) {
+  return need.kind == NeedKind::writable_file;
+}
+
 bool is_plain_virtio_file(const DomainFacts& domain, const std::string& key) {
   const DeviceFacts& disk = domain.devices.at(key);
   const DeviceSignature* signature = find_device(domain.signatures, key);
   const bool has_bus = signature != nullptr && signature->details.contains("bus");
   const bool is_virtio =
       has_bus ? signature->details.at("bus") == "virtio" : key.starts_with("disk/vd");
-  const auto is_file = [](const Need& need) { return need.kind == NeedKind::writable_file; };
   return is_virtio && disk.reads.empty() && !disk.shareable && !disk.transient &&
          (signature == nullptr || !signature->optional) && std::ranges::all_of(disk.needs, is_file);
 }
@@ -41,10 +45,10 @@ void add_device_features(const VmDeclaration& vm, std::vector<Notice>& features)
   }
   if (domain.firmware_state) features.push_back(notice::feature_firmware_state());
   std::set<Need> needs = domain.needs;
-  std::erase_if(needs, [](const Need& need) { return need.kind == NeedKind::writable_file; });
   for (const auto& [key, device] : domain.devices) {
-    if (device.writes.empty()) needs.insert(device.needs.begin(), device.needs.end());
+    if (std::ranges::count(disks, key) == 0) needs.insert(device.needs.begin(), device.needs.end());
   }
+  std::erase_if(needs, is_file);
   for (const Need& need : needs) {
     if (is_stateless(need)) continue;
     features.push_back(notice::feature_host_resource(yaml_value(need.kind), need.name));
@@ -115,7 +119,22 @@ std::set<std::string> fault_tolerant_names(const ClusterState& state, const Conf
   return names;
 }
 
+// Returns whether `declared` lacks the file on which a replicable run has started.
+bool lacks_running_disk(const VmState& vm, const VmDeclaration& declared) {
+  if (!is_replicable(vm)) return false;
+  const std::string key = std::string(kDiskKey) + vm.fault_tolerance->run->disk;
+  const DeviceSignature* running = find_device(vm.definition.running, key);
+  return running != nullptr && !has_disk(declared.domain, running->source);
+}
+
 }  // namespace
+
+std::optional<Notice> device_blocker(const ClusterState& state, const VmState& vm) {
+  if (has_changed_devices(vm)) return notice::unprotected_changed_devices(vm.name);
+  const VmDeclaration* declared = vm_declaration(state, vm);
+  if (declared == nullptr || !lacks_running_disk(vm, *declared)) return std::nullopt;
+  return notice::unprotected_other_disk(vm.name);
+}
 
 std::vector<std::string> replicated_disks(const VmDeclaration& vm) {
   const std::string seed = vm.hardware.cloud_init ? std::string(kDiskKey) + kSeedTarget : "";
@@ -148,15 +167,23 @@ std::vector<Finding> check_fault_tolerance(const ClusterState& state, const Conf
     if (state.backups.snapshots.contains(vm.domain.uuid)) {
       features.push_back(notice::feature_snapshots());
     }
+    if (!is_known && known != state.vms.end() && known->second.disks.restore) {
+      features.push_back(notice::feature_restore());
+    }
     add_device_features(vm, features);
     for (const Notice& feature : features) {
       findings.push_back({path, notice::config_fault_tolerance_unsupported(feature)});
     }
-    if (is_known) continue;
-    if (auto shortage = node_shortage(state)) findings.push_back({path, std::move(*shortage)});
     const auto warn = [&](Notice risk) {
       findings.push_back({path, std::move(risk), Severity::warning});
     };
+    if (is_known) {
+      const bool ends =
+          !device_blocker(state, known->second) && lacks_running_disk(known->second, vm);
+      if (ends) warn(notice::config_fault_tolerance_other_disk(name));
+      continue;
+    }
+    if (auto shortage = node_shortage(state)) findings.push_back({path, std::move(*shortage)});
     warn(notice::config_fault_tolerance_experimental());
     if (state.view.votes.size() == 2) warn(notice::config_fault_tolerance_two_nodes());
     if (vm.domain.virt_type == "qemu") warn(notice::config_fault_tolerance_emulated());

@@ -1,6 +1,7 @@
 // What a fault-tolerant VM may have. Every combination that is not tested is rejected by name (F5).
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,11 @@ namespace clusterd {
   return !vm.definition.changes.empty() || !vm.live.ejected.empty() ||
          (is_replicable(vm) && vm.fault_tolerance->run->xml.size() == 0);
 }
+
+// Returns why the VM's devices permit no secondary, or nullopt. They may have changed, or the
+// declaration may name another file than the running one. That can be the running file after its
+// renaming, which a takeover would leave behind with outdated content (F4).
+[[nodiscard]] std::optional<Notice> device_blocker(const ClusterState& state, const VmState& vm);
 
 // Returns the errors of the fault-tolerant VMs in `next`, and warnings for each new one. A VM that
 // is already declared as such does not need a capable node, so that an outage blocks no change.

@@ -78,9 +78,7 @@ Invalidity divergence(const ClusterState& state, const VmState& vm, const Second
   if (!state.is_armed() && vm.holders.empty()) {
     return {{VoidCause::decision, notice::secondary_guest_ended()}};
   }
-  if (has_changed_devices(vm)) {
-    return {{VoidCause::decision, notice::unprotected_changed_devices(vm.name)}};
-  }
+  if (auto changed = device_blocker(state, vm)) return {{VoidCause::decision, *changed}};
   return std::nullopt;
 }
 
@@ -187,6 +185,16 @@ void void_secondary(ClusterState& state, const VmId& id, VoidCause cause, const 
   end_secondary(state, vm);
   // The primary continues alone only when no later view can contain this secondary (F2).
   demand_durable(state);
+}
+
+void retry_secondaries(ClusterState& state, NodeId node) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) {
+    const auto host = active_on(vm);
+    if (!host || host->node != node) continue;
+    FaultTolerance& pair = *state.vms.at(id).fault_tolerance;
+    pair.failures = 0;
+    pair.next = state.time;
+  }
 }
 
 void settle_secondaries(ClusterState& state) {

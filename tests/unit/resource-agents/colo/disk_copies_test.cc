@@ -1,5 +1,7 @@
 #include "resource-agents/colo/disk_copies.h"
 
+#include <unistd.h>
+
 #include <filesystem>
 #include <fstream>
 
@@ -47,15 +49,35 @@ TEST_CASE_METHOD(Storage, "disk copies: a takeover replaces the target of the de
 
 TEST_CASE_METHOD(Storage, "disk copies: a secondary cannot take over after a start") {
   const domain::PairMetadata copy = create(5, disk).value();
-  REQUIRE(colo::remove_copies_beside(disk, vm, std::nullopt, {}));
+  REQUIRE(colo::remove_copies_beside(disk, vm, op(6), {}));
   CHECK_FALSE(colo::install_copy(copy, {}));
   CHECK(read_file(disk).value() == "primary");
+}
+
+TEST_CASE_METHOD(Storage, "disk copies: a secondary cannot take over from a renamed file") {
+  const domain::PairMetadata copy = create(5, disk).value();
+  fs::rename(disk, folder.path + "/renamed");
+  CHECK_FALSE(colo::install_copy(copy, {}));
+  CHECK_FALSE(fs::exists(disk));
+  std::ofstream(disk) << "another";
+  CHECK_FALSE(colo::install_copy(copy, {}));
+  CHECK(read_file(disk).value() == "another");
+}
+
+TEST_CASE_METHOD(Storage, "disk copies: only a directory that may have one must be listed") {
+  const block::StorageUser user =
+      ::geteuid() == 0 ? block::StorageUser({.uid = 65534, .gid = 65534}) : std::nullopt;
+  fs::permissions(folder.path, fs::perms(0111));
+  CHECK(colo::remove_copies_beside(disk, vm, op(6), user));
+  fs::permissions(folder.path, fs::perms(0333));
+  CHECK_FALSE(colo::remove_copies_beside(disk, vm, op(6), user));
+  fs::permissions(folder.path, fs::perms::owner_all);
 }
 
 TEST_CASE_METHOD(Storage, "disk copies: a removal spares later secondaries and other VMs") {
   const std::string earlier = create(9, disk).value().copy;
   const std::string later = create(10, disk).value().copy;
-  REQUIRE(colo::remove_copies_beside(disk, VmId{test::numbered_uuid(3, 2)}, std::nullopt, {}));
+  REQUIRE(colo::remove_copies_beside(disk, VmId{test::numbered_uuid(3, 2)}, op(11), {}));
   CHECK(fs::exists(earlier));
   REQUIRE(colo::remove_copies_beside(disk, vm, op(10), {}));
   CHECK_FALSE(fs::exists(earlier));

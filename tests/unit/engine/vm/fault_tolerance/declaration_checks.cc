@@ -5,6 +5,8 @@
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/model/config/storage_queries.h"
+#include "clusterd/notices/definition.h"
 #include "clusterd/notices/fault_tolerance.h"
 #include "tests/support/domain_text.h"
 #include "tests/support/logged_cluster.h"
@@ -95,6 +97,36 @@ TEST_CASE_METHOD(PairCluster, "fault tolerance: each unsupported policy is named
   CHECK(rejects(notice::feature_affinity));
 }
 
+TEST_CASE_METHOD(PairCluster, "fault tolerance: the seed disk must be a file") {
+  const auto set_seed = [&](const std::string& type, const std::string& source) {
+    set_domain(kDisk + disk_text(type, source, kSeedTarget));
+    next.vms["web"].hardware.cloud_init.emplace();
+  };
+  set_seed("file", "<source file='/san/seed'/>");
+  CHECK(errors().empty());
+  set_seed("block", "<source dev='/dev/vg/seed'/>");
+  CHECK(rejects(notice::feature_host_resource));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: the key waits for the end of a restore") {
+  vm_state("web").disks.restore.emplace();
+  CHECK(rejects(notice::feature_restore));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: another disk file is accepted with a warning") {
+  FaultTolerance& pair = vm_state("web").fault_tolerance.emplace();
+  pair = {.declared = true, .run = ReplicableRun{.xml = "<domain/>", .disk = "vda"}};
+  vm_state("web").definition.running = state().config.vms.at("web").domain.signatures;
+  CHECK(check_fault_tolerance(state(), next).empty());
+  const Configuration before = state().config;
+  set_domain(file_disk("/san/renamed") + nic('1'));
+  state().config = before;
+  const std::vector<Finding> findings = check_fault_tolerance(state(), next);
+  REQUIRE(findings.size() == 1);
+  CHECK(findings.front().notice == notice::config_fault_tolerance_other_disk);
+  CHECK(errors().empty());
+}
+
 TEST_CASE_METHOD(PairCluster, "fault tolerance: only a new VM needs two capable nodes") {
   state().nodes.at(n2).facts.qemu_version = kFaultTolerantQemu - 1;
   CHECK(rejects(notice::config_fault_tolerance_needs_qemu));
@@ -133,6 +165,26 @@ TEST_CASE_METHOD(PairCluster, "fault tolerance: a forecast follows the secondary
   CHECK(forecast(state(), {}, now(), {n2}).feasible);
   state().nodes.at(n3).facts.qemu_version = kFaultTolerantQemu;
   CHECK(target(forecast(state(), {}, now(), {n1, n2})) == n3);
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a VM whose disk blocks a takeover is unprotected") {
+  for (const NodeId id : {n1, n2, n3}) {
+    const std::string& name = state().nodes.at(id).name;
+    state().config.nodes.at(name).fencing = {{"bmc-" + name}};
+    assume_devices_work(state(), id);
+  }
+  vm_state("web").fault_tolerance =
+      FaultTolerance{.declared = true,
+                     .run = ReplicableRun{.xml = "<domain/>"},
+                     .secondary = Secondary{.host = host("n2"),
+                                            .primary = host("n1"),
+                                            .phase = SecondaryPhase::synchronized,
+                                            .measured_at = now()}};
+  const auto report = [&] { return report_fault_tolerance(state(), web, {}, now()).value(); };
+  REQUIRE(report().state == FaultToleranceState::protected_);
+  vm_state("web").definition.missed["disk/vdb"] = {n3, "/san/other"};
+  CHECK(report().state == FaultToleranceState::unprotected);
+  CHECK(report().reason.value() == notice::disk_missed);
 }
 
 TEST_CASE_METHOD(PairCluster, "fault tolerance: its removal needs a confirmation") {
