@@ -480,10 +480,14 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
   for (const auto& [name, declared] : state.config.vms) {
     const VmId vm = declared.domain.uuid;
     if (backup_policy(state.config, declared) == nullptr || state.vms.at(vm).hold) continue;
-    // The disks of a stopped VM cannot be read without its resources.
     const VmState& known = state.vms.at(vm);
-    if (known.holders.empty() && !known.definition.resources.empty()) continue;
     if (known.restraints.plan != PlanGate::open || !has_disk_to_store(state, vm)) continue;
+    // unblock() manages a partly restored VM first, and repairs it only in its next round.
+    if (should_run(known) && known.holders.empty() && restore_blocker(state, vm, known)) {
+      return name + " is not restored";
+    }
+    // The disks of a stopped VM cannot be read without its resources.
+    if (known.holders.empty() && !known.definition.resources.empty()) continue;
     // The cluster does not resume an unmanaged guest after an I/O error.
     const auto host = active_on(known);
     if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;
