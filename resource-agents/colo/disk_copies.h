@@ -32,7 +32,8 @@ namespace clusterd::colo {
 [[nodiscard]] Status install_copy(const domain::PairMetadata& disk, const block::StorageUser& user);
 
 // Removes the copies beside the file `path` of the VM's secondaries before the log entry `before`.
-// Succeeds if the file or its directory is missing, or if `user` can neither list nor write that.
+// Succeeds if the file or its directory is missing, or if `user` can neither list nor write the
+// directory.
 [[nodiscard]] Status remove_copies_beside(const std::string& path, VmId vm, OpId before,
                                           const block::StorageUser& user);
 

@@ -17,8 +17,8 @@ using enum Failure::Kind;
 constexpr const char* kHiddenOverlay = "pair-hidden";
 constexpr const char* kActiveOverlay = "pair-active";
 constexpr const char* kReplication = "pair-replication";
-// This character device exists while a takeover may have overlapped a checkpoint. It tells that to
-// a later attempt, which cannot receive the event of the earlier one.
+// This character device exists while a takeover may have overlapped a checkpoint. A later attempt
+// checks for it, because it cannot receive the earlier attempt's event.
 constexpr const char* kUnverified = "pair-unverified";
 
 void add_null_device(PairQemu& qemu, const std::string& id) {

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/secondaries/pair_status.h"
 #include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"

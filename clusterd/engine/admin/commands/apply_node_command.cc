@@ -164,6 +164,10 @@ void begin_migrations_again(ClusterState& state, NodeId node) {
     migration.failed = 0;
     migration.failed_targets.clear();
     migration.next = state.time;
+    if (auto& pair = state.vms.at(id).fault_tolerance) {  // it moves only to a secondary
+      pair->failures = 0;
+      pair->next = state.time;
+    }
   }
 }
 

@@ -8,7 +8,6 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/constraints/violations.h"
-#include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/migration.h"
@@ -94,7 +93,6 @@ const TaskType kDrainTask{observe_drain, cancel_drain, describe_drain, nullptr, 
 void open_drain_task(ClusterState& state, NodeId node) {
   const TaskId id = open_task(state, TaskKind::drain, node_name(state, node));
   state.tasks.open.at(id).status = {.node = node};
-  retry_secondaries(state, node);
 }
 
 NodeWork work_on(const ClusterState& state, NodeId node) {

@@ -21,7 +21,8 @@ namespace clusterd {
                                                          NodeId node);
 // Returns why the VM's secondary must not take over now (F1), or nullopt. Precondition: it has one.
 [[nodiscard]] std::optional<Notice> takeover_blocker(const ClusterState& state, const VmId& id);
-// Returns the part of that which the end of the primary would not remove, or nullopt.
+// Returns why the secondary could not take over even after its primary has ended, or nullopt.
+// Precondition: the VM has one.
 [[nodiscard]] std::optional<Notice> continuation_blocker(const ClusterState& state, const VmId& id);
 
 // Returns the node of the VM's next secondary, or why it does not get one now. The starts and the

@@ -9,13 +9,6 @@
 namespace clusterd {
 namespace {
 
-bool has_disk(const DomainFacts& domain, const std::string& disk) {
-  const auto is_disk = [&](const std::string& other) { return is_same_disk(other, disk); };
-  return std::ranges::any_of(domain.devices, [&](const auto& device) {
-    return is_disk(device.second.writes) || std::ranges::any_of(device.second.reads, is_disk);
-  });
-}
-
 // Returns whether the start on the overlays is open, or is the entry that is being applied.
 bool is_booting_from_overlays(const ClusterState& state, const VmRestore& restore,
                               const VmState& vm) {
@@ -24,6 +17,13 @@ bool is_booting_from_overlays(const ClusterState& state, const VmRestore& restor
 }
 
 }  // namespace
+
+bool has_disk(const DomainFacts& domain, const std::string& disk) {
+  const auto is_disk = [&](const std::string& other) { return is_same_disk(other, disk); };
+  return std::ranges::any_of(domain.devices, [&](const auto& device) {
+    return is_disk(device.second.writes) || std::ranges::any_of(device.second.reads, is_disk);
+  });
+}
 
 const VmRestore* find_restore(const ClusterState& state, const VmId& id) {
   const auto vm = state.vms.find(id);

@@ -9,6 +9,9 @@
 
 namespace clusterd {
 
+// Returns whether the domain reads or writes `disk`, under any of its names.
+[[nodiscard]] bool has_disk(const DomainFacts& domain, const std::string& disk);
+
 // Returns the unfinished restore of the VM, or nullptr.
 [[nodiscard]] const VmRestore* find_restore(const ClusterState& state, const VmId& id);
 

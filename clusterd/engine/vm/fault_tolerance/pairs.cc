@@ -187,16 +187,6 @@ void void_secondary(ClusterState& state, const VmId& id, VoidCause cause, const 
   demand_durable(state);
 }
 
-void retry_secondaries(ClusterState& state, NodeId node) {
-  for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) {
-    const auto host = active_on(vm);
-    if (!host || host->node != node) continue;
-    FaultTolerance& pair = *state.vms.at(id).fault_tolerance;
-    pair.failures = 0;
-    pair.next = state.time;
-  }
-}
-
 void settle_secondaries(ClusterState& state) {
   for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) {
     settle_secondary(state, VmId(id), vm);

@@ -52,9 +52,6 @@ enum class VoidCause : std::uint8_t {
 // secondary. Precondition: it is not taking over.
 void void_secondary(ClusterState& state, const VmId& id, VoidCause cause, const Notice& reason);
 
-// Forgets the failed secondaries of the VMs on `node`, so that its drain makes attempts of its own.
-void retry_secondaries(ClusterState& state, NodeId node);
-
 // Voids every secondary that can no longer continue its guest, and ends the record of a run that is
 // over. Takes O(fault-tolerant VMs).
 void settle_secondaries(ClusterState& state);
