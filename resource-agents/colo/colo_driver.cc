@@ -51,8 +51,9 @@ std::string key_owner(VmId vm, OpId secondary) {
 // the one before it.
 struct Primary {
   std::atomic<std::uint64_t> latest{0};  // the number of the newest request
-  std::atomic<pid_t> panicked{0};        // the QEMU whose guest has panicked
-  std::timed_mutex turn;                 // for the members below
+  OpId subject;  // the log entry of the last ControlPrimary; ColoDriver::mutex_ guards it
+  std::atomic<pid_t> panicked{0};  // the QEMU whose guest has panicked
+  std::timed_mutex turn;           // for the members below
   // The connection is kept between requests, because a blocked QEMU accepts no new one.
   std::optional<PairQemu> qemu;
   int rejections = 0;  // of consecutive attempts to disconnect
@@ -112,7 +113,7 @@ class ColoDriver final : public libvirt::PairDriver,
 
   void control_primary(const ControlPrimary& request, Callbacks callbacks) override {
     const std::shared_ptr<Primary> primary = primary_of(request.vm);
-    const std::uint64_t number = ++primary->latest;
+    const std::uint64_t number = replace_request(*primary, request.secondary);
     start_thread_without_signals([self = shared_from_this(), primary, number, request, callbacks] {
       const std::lock_guard turn(primary->turn);
       bool may_take_over = request.action == PrimaryAction::watch;
@@ -131,9 +132,15 @@ class ColoDriver final : public libvirt::PairDriver,
     }).detach();
   }
 
-  Status end_primary(VmId vm, const std::string& name) override {
+  Status end_primary(VmId vm, const std::string& name, OpId handover) override {
     const std::shared_ptr<Primary> primary = primary_of(vm);
-    const std::uint64_t number = ++primary->latest;
+    std::uint64_t number = 0;
+    {
+      // A disconnection that this cancelled would get no reply, and the guest would stay stalled.
+      const std::lock_guard lock(mutex_);
+      if (handover < primary->subject) return Error{"the secondary is void"};
+      number = ++primary->latest;
+    }
     const std::lock_guard turn(primary->turn);
     return status_of(catch_failure([&] {
       PairQemu& qemu = open(*primary, number, vm, name);
@@ -198,6 +205,13 @@ class ColoDriver final : public libvirt::PairDriver,
     std::shared_ptr<Primary>& primary = primaries_[vm];
     if (!primary) primary = std::make_shared<Primary>();
     return primary;
+  }
+
+  // Cancels the primary's current request, and returns the number of the next one.
+  std::uint64_t replace_request(Primary& primary, OpId subject) {
+    const std::lock_guard lock(mutex_);
+    primary.subject = subject;
+    return ++primary.latest;
   }
 
   std::shared_ptr<Primary> find_primary(VmId vm) const {

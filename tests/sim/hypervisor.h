@@ -245,6 +245,7 @@ class SimHypervisor final : public Hypervisor {
   // in progress, with the session that started each
   std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;
   std::map<VmId, std::uint64_t> controls_;  // counts the requests for each primary
+  std::map<VmId, OpId> controlled_;         // the log entry of the last one
   std::map<std::string, VmId> defined_;
   std::set<VmId> armed_firmware_;  // their next write causes an event
   std::optional<Plan> next_plan_;

@@ -83,6 +83,7 @@ void SimHypervisor::continue_request(const ControlPrimary& request, SimTime dela
 
 void SimHypervisor::control_primary(const ControlPrimary& request) {
   ++controls_[request.vm];
+  controlled_[request.vm] = request.secondary;
   const SimTime delay = env_.between(milliseconds(5), milliseconds(200));
   continue_request(request, delay, [this, request](SimDomain& guest) {
     const auto reply = [&](PairStatus status, const char* problem) {
@@ -172,6 +173,7 @@ void SimHypervisor::watch_primary(const ControlPrimary& request, SimTime until, 
 void SimHypervisor::end_primary(const DispatchMigration& request, std::uint64_t session) {
   const VmId vm = request.vm;
   if (session != session_) return;
+  if (request.op < controlled_[vm]) return end_copy(request, session, "the secondary is void");
   ++controls_[vm];
   if (!host_.active(vm) || !available_) return end_copy(request, session, "there is no domain");
   const SimDomain& guest = host_.domains.at(vm);

@@ -107,11 +107,12 @@ Status transfer_guest(Session& session, const OperationContext& context,
   });
 }
 
-Status end_primary(Session& session, const OperationContext& context, VmId vm) {
-  const Domain domain = find_domain(session, vm);
+Status end_primary(Session& session, const OperationContext& context,
+                   const DispatchMigration& request) {
+  const Domain domain = find_domain(session, request.vm);
   if (!domain) return last_error("cannot find the domain");
   if (context.pairs == nullptr) return Error{"this daemon does not support fault tolerance"};
-  return context.pairs->end_primary(vm, virDomainGetName(domain.get()));
+  return context.pairs->end_primary(request.vm, virDomainGetName(domain.get()), request.op);
 }
 
 // Returns the error, or an empty string. A secondary that cannot take over is destroyed. If only
@@ -197,7 +198,7 @@ VmOperationEnded perform_migration(Session& session, const OperationContext& con
     ended.detail = connected.error().message;
     return ended;
   }
-  const Status copied = request.hands_over ? end_primary(session, context, request.vm)
+  const Status copied = request.hands_over ? end_primary(session, context, request)
                                            : transfer_guest(session, context, request);
   if (!copied) ended.detail = copied.error().message;
   // The source can stay paused for the migration (`paused_incoming`) shortly after the call.

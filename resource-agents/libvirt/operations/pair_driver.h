@@ -40,8 +40,10 @@ class PairDriver {
   // Does not block.
   virtual void control_primary(const ControlPrimary& request, Callbacks callbacks) = 0;
   // Kills the primary as soon as its secondary has confirmed another checkpoint. Fails, and leaves
-  // it running, if that does not happen within seconds.
-  [[nodiscard]] virtual Status end_primary(VmId vm, const std::string& name) = 0;
+  // it running, if that does not happen within seconds. Also fails, without replacing it, if there
+  // has been a request for a log entry after the operation `handover`, whose secondary is void
+  // then.
+  [[nodiscard]] virtual Status end_primary(VmId vm, const std::string& name, OpId handover) = 0;
   // Returns whether the guest has panicked in this run. A checkpoint hides that from libvirt.
   [[nodiscard]] virtual bool has_panicked(VmId vm) const = 0;
 
