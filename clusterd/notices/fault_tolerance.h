@@ -125,6 +125,8 @@ CLUSTERD_NOTICE(takeover_completed, (vm, node), "{vm} continues on {node} withou
 CLUSTERD_NOTICE(takeover_failed, (vm, node, reason),
                 "{vm} will be restarted, because its secondary on {node} could not take "
                 "over{reason:?: %}");
+CLUSTERD_NOTICE(paused_for_checkpoint, (),
+                "paused by a checkpoint that its secondary has not confirmed, or outside clusterd");
 CLUSTERD_NOTICE(primary_not_disconnected, (vm, problem),
                 "Cannot disconnect {vm} from its void secondary yet: {problem}");
 CLUSTERD_NOTICE(alarm_vm_not_fault_tolerant, (vm, reason),

@@ -3,6 +3,7 @@
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/satellites.h"
 
@@ -223,10 +224,10 @@ bool is_active(DomainState state) {
   return false;
 }
 
-std::optional<Notice> pause_reason(DomainState state) {
+std::optional<Notice> pause_reason(const VmState& vm, DomainState state) {
   switch (state) {
     case DomainState::paused:
-      return notice::paused_externally();
+      return is_replicable(vm) ? notice::paused_for_checkpoint() : notice::paused_externally();
     case DomainState::paused_io_error:
       return notice::paused_by_io_error();
     case DomainState::crashed:

@@ -167,8 +167,8 @@ inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
 // Returns true if this boot is a synced member that has listed its domains. Otherwise its entries
 // in VmState::holders are only the last known state.
 [[nodiscard]] bool is_reporting(const ClusterState& state, const NodeBoot& host);
-// Returns why a domain in this state is paused, or nullopt if it is not paused.
-[[nodiscard]] std::optional<Notice> pause_reason(DomainState state);
+// Returns why the VM's domain in this state is paused, or nullopt if it is not paused.
+[[nodiscard]] std::optional<Notice> pause_reason(const VmState& vm, DomainState state);
 // Returns true for the phases of a live migration.
 [[nodiscard]] bool is_migration(VmOpKind kind);
 // Returns true if the operation is a migration whose target is `host`.

@@ -130,6 +130,13 @@ def draw_faults(chance):
     return chance.sample(faults, count)
 
 
+def require_no_pause(lab, since):
+    """Only a failed secondary pauses the guest for long, in a checkpoint or a write (F2, F3)."""
+    pauses = [event for event in view.events(lab.cluster, "n1", since)
+              if event["code"] == "vm_paused" and not has(event, "paused_by_io_error")]
+    expect(not pauses, f"no checkpoint was reported as a pause: {pauses}")
+
+
 def inject(scenario, faults, writer, kind, delay):
     """`delay` is the time after the start of a new secondary, or None for a protected pair."""
     lab = faults.lab
@@ -157,6 +164,8 @@ def inject(scenario, faults, writer, kind, delay):
     scenario.measured("outage" + ", with a restart" * restarted, writer.outage(began))
     writer.require_complete()
     expect(restarted or writer.connections == connections, "the connection survives")
+    if delay is None and fault in ("daemon", "libvirt", "drain", "migrate"):
+        require_no_pause(lab, since)
 
 
 def check_status(lab):
@@ -171,10 +180,6 @@ def check_status(lab):
     wait_until(lambda: len(lab.copies()) == 1, DEADLINE, "only the secondary has a copy")
     wait_until(lambda: pairs.ADDRESS in view.vms(lab.cluster, "n1")[VM]["addresses"], DEADLINE,
                "the status has the guest's address")
-    # A write that a failed secondary misses does pause the guest (F3).
-    pauses = [event for event in view.events(lab.cluster, "n1")
-              if event["code"] == "vm_paused" and not has(event, "paused_by_io_error")]
-    expect(not pauses, f"no checkpoint was reported as a pause: {pauses}")
     print(lab.cluster.ctl_result("n1", "status").stdout, flush=True)
 
 
@@ -203,6 +208,7 @@ def body(scenario):
     with (scenario.witness(data=False) as witness,
           Writer(lab.cluster.topology, pairs.ADDRESS) as writer):
         check_status(lab)
+        require_no_pause(lab, 0)
         scenario.step("a drill proves a takeover, because a VM is fault tolerant")
         drills.require_passed(lab.cluster.ctl_json("n1", "drill", timeout=3 * DEADLINE),
                               {("takeover", "")})

@@ -140,9 +140,9 @@ VmCondition domain_condition(const ClusterState& state, const VmState& vm, const
       return {VmStatus::running, notice::vm_daemon_down()};
     case DomainState::paused:
     case DomainState::paused_io_error:
-      return {VmStatus::paused, pause_reason(domain)};
+      return {VmStatus::paused, pause_reason(vm, domain)};
     case DomainState::crashed:
-      return {VmStatus::paused, notice::vm_needs_restart(pause_reason(domain), vm.name)};
+      return {VmStatus::paused, notice::vm_needs_restart(pause_reason(vm, domain), vm.name)};
     case DomainState::shutting_down:
       return {VmStatus::stopping, notice::vm_guest_shutting_down()};
     case DomainState::absent:

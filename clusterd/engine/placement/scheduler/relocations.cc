@@ -262,7 +262,7 @@ std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId
   if (request.rules.migration == MigrationPolicy::never) return notice::relocation_forbidden();
   const DomainState state = vm.holders.begin()->second.state;
   if (state == DomainState::running) return std::nullopt;
-  if (auto paused = pause_reason(state)) return paused;
+  if (auto paused = pause_reason(vm, state)) return paused;
   return notice::relocation_guest_shutting_down();
 }
 

@@ -165,7 +165,7 @@ std::optional<MigrationBlocker> live_migration_blocker(const ClusterState& state
   }
   if (observed.state == DomainState::running) return std::nullopt;
   return MigrationBlocker{
-      pause_reason(observed.state).value_or(notice::relocation_guest_shutting_down())};
+      pause_reason(vm, observed.state).value_or(notice::relocation_guest_shutting_down())};
 }
 
 }  // namespace clusterd

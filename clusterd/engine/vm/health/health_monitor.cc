@@ -176,7 +176,7 @@ std::optional<Notice> HealthMonitor::recovery(const VmId& id, Cause cause) const
 DiagnosticsRequest HealthMonitor::diagnostics(const ClusterState& state, const VmId& id) const {
   const VmState& vm = state.vms.at(id);
   const CachedDomain& domain = domains_.domains().at(id);
-  DiagnosticsRequest request{vm.name, pause_reason(domain.state), {}, false};
+  DiagnosticsRequest request{vm.name, pause_reason(vm, domain.state), {}, false};
   if (hangs_.has_timed_out(id)) {
     request.summary = notice::qemu_hang_timed_out();
     return request;

@@ -97,7 +97,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
     // A restore pauses the guest to read its bitmaps, or to switch its disks.
     const bool restoring =
         vm.operation && is_disk_job(vm.operation->kind) && current.state == DomainState::paused;
-    const auto paused = pause_reason(current.state);
+    const auto paused = pause_reason(vm, current.state);
     if (paused && !stopping && !restoring && recorded) {
       record(state, EventKind::alarm, host.node, id, notice::vm_paused(vm.name, node, *paused));
     }

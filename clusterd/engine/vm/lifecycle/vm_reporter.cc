@@ -127,7 +127,7 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
                           !health_.hangs().has_timed_out(vm.id);
   if (domain.state == DomainState::crashed && !busy) {
     report.health = Health::unhealthy;
-    report.health_reason = pause_reason(domain.state);
+    report.health_reason = pause_reason(*vm.state, domain.state);
   } else if (const GuestWatch* watch = health_.find_watch(vm.id)) {
     report.health = watch->status.health;
     report.health_reason = watch->status.reason;
