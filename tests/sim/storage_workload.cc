@@ -132,6 +132,9 @@ void check_hang_on_all_hosts(SimCluster& cluster, Prng& prng) {
   if (cluster.checkers().activity().fences != fences) {
     cluster.checkers().fail("R38", "a host was fenced although the storage hung on all hosts");
   }
+  // A guest that balancing migrates runs on no host for a moment.
+  cluster.run_until([&] { return running_guests(cluster.env().world).size() >= before.size(); },
+                    seconds(5));
   const std::map<VmId, OpId> after = running_guests(cluster.env().world);
   for (const auto& [vm, start] : before) {
     if (!cluster.env().storage_users.contains(vm)) continue;
