@@ -162,9 +162,14 @@ class CopyPlanner {
     return other_ != nullptr && other_->primary && other_->disk == MirrorDisk::diskless;
   }
 
-  // Returns whether the report of the failed disk is about to make this copy stale (M4).
+  // Returns whether the report of the failed disk is about to make this copy stale (M4). That
+  // never happens between two secondaries if the peer reports that its own copy is not confirmed.
   [[nodiscard]] bool awaits_stale_record() const {
-    return mirror_.phase == MirrorPhase::mirrored && own_.peer_disk == MirrorDisk::up_to_date;
+    const bool is_unconfirmed = !own_.primary && !own_.peer_primary && other_ != nullptr &&
+                                other_->disk == MirrorDisk::consistent &&
+                                other_->peer_disk == MirrorDisk::diskless;
+    return mirror_.phase == MirrorPhase::mirrored && own_.peer_disk == MirrorDisk::up_to_date &&
+           !is_unconfirmed;
   }
 
   [[nodiscard]] Step creation() const {

@@ -80,6 +80,17 @@ struct Alone : Mirrored {
 
 }  // namespace
 
+TEST_CASE("A failed disk does not wait for a record that its unconfirmed peer cannot cause") {
+  Mirrored bench;
+  const MirrorFacts failed = secondary(diskless);
+  bench.report(n1, secondary(consistent, unknown));
+  CHECK_FALSE(bench.would(n2, MirrorAction::disconnect, failed));  // the peer may still report
+  bench.report(n1, secondary(consistent, diskless));
+  bench.report(n2, failed);
+  REQUIRE(bench.mirror().phase == MirrorPhase::mirrored);
+  CHECK(bench.would(n2, MirrorAction::disconnect, failed));
+}
+
 TEST_CASE("A mirror is created only if neither node has a volume") {
   Declared bench;
   bench.report(n1, {.volume = MirrorVolume::absent});
