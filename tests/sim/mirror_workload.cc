@@ -476,7 +476,8 @@ void MirrorWorkload::choose_copy(const SimNode& via, const std::string& name) {
     }
     // The VM began to run there before it was given this disk. The rejection asks for a stop.
     const auto restart_guest_of_peer = [&] {
-      if (!is_in_use_on(state, mirror, peer) || other.primary) return;
+      const bool is_open = other.primary && mirrors_.is_open(mirrors_.at(name), peer);
+      if (!is_in_use_on(state, mirror, peer) || is_open) return;
       cluster_.send(via.id(), VmCommand{vm_of(state, mirror)->name, VmCommandKind::restart, false});
     };
     if (!is_usable(state, mirror, id)) {
