@@ -282,7 +282,7 @@ def writes_after_power_cut(cluster):
             records.wait_write(name, deadline=TIMEOUT)
         cut = time.monotonic()
         cluster.node(HOME).power_cut()
-        seconds = [records.wait_write(name, after=cut, new_boot=True, deadline=TIMEOUT) - cut
+        seconds = [records.wait_new_boot(name, after=cut, deadline=TIMEOUT) - cut
                    for name in names]
         for name in names:
             records.verify(name)

@@ -136,7 +136,7 @@ def measure(lab, home, other):
     home.power_cut()
     wait_until(lambda: launches(other) > before, 2 * DEADLINE, "libvirt launches QEMU", 0.1)
     launched = time.monotonic()
-    written = lab.records.wait_write(WRITER, after=cut, new_boot=True, deadline=2 * DEADLINE)
+    written = lab.records.wait_new_boot(WRITER, after=cut, deadline=2 * DEADLINE)
     expect(not lab.records.overwritten(WRITER) and not lab.records.has_run_twice(),
            "no record is lost, and the VM has never run twice")
     write_file(other.disk(COROSYNC_LOG), other.shell(f"cat {COROSYNC_LOG}"))

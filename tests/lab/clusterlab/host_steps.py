@@ -52,7 +52,7 @@ def reboot(scenario, node, records):
     node.reboot()
     log = node.shell(f"cat /var/log/libvirt/qemu/{VM}.log")
     expect("shutting down, reason=shutdown" in log, f"the guest powered itself off: {log[-500:]}")
-    records.wait_write(VM, after=written, new_boot=True)
+    records.wait_new_boot(VM, after=written)
     wait_vms(cluster, "n1", {VM: node.name})
     found = select(events(cluster, "n1", since),
                    "vm_failed", "vm_guest_off", "node_lost", "fence_started")

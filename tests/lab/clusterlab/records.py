@@ -92,20 +92,21 @@ class Records:
         self._read()
         return list(self._acks.get(vm, ()))
 
-    def wait_write(self, vm, *, after=None, disk="vda", new_boot=False, deadline=120.0):
-        """Returns the time of the first write that was completed after the time `after` (default:
-        now), and waits for it if necessary. With `new_boot`, only a guest that had not written
-        before `after` counts. Raises WaitTimeout."""
+    def now(self):
+        """Returns a time.monotonic() that is later than every acknowledgement so far."""
         self._read()
-        after = time.monotonic() if after is None else after
+        return time.monotonic()
 
-        def writes():
-            acks = self.acks(vm)
-            old = {ack.boot for ack in acks if new_boot and ack.time <= after}
-            return [ack.time for ack in acks
-                    if ack.time > after and ack.disk == disk and ack.boot not in old]
-        wait_until(writes, deadline, f"{vm} completes a write to {disk}")
-        return writes()[0]
+    def wait_write(self, vm, *, after=None, disk="vda", deadline=120.0):
+        """Returns the time of the first write that was completed after the time `after` (default:
+        now), and waits for it if necessary. Raises WaitTimeout."""
+        return self._wait(vm, self.now() if after is None else after, disk, deadline)
+
+    def wait_new_boot(self, vm, *, after, disk="vda", deadline=120.0):
+        """Like `wait_write`, but only a guest that had not written until `after` counts. Take that
+        time before the action that restarts the VM, since the guest may boot before it returns."""
+        old = {ack.boot for ack in self.acks(vm) if ack.time <= after}
+        return self._wait(vm, after, disk, deadline, old)
 
     def overwritten(self, vm):
         """Returns the Acks whose number a later write has used again. The VM need not run."""
@@ -130,6 +131,13 @@ class Records:
     def forget(self, vm, acks=None):
         """Stops expecting these Acks (default: all of the VM so far), after a deliberate loss."""
         self._forgotten.update(self.acks(vm) if acks is None else acks)
+
+    def _wait(self, vm, after, disk, deadline, ignored_boots=()):
+        def writes():
+            return [ack.time for ack in self.acks(vm)
+                    if ack.time > after and ack.disk == disk and ack.boot not in ignored_boots]
+        wait_until(writes, deadline, f"{vm} completes a write to {disk}")
+        return writes()[0]
 
     def _expected(self, vm):
         return [ack for ack in self.acks(vm) if ack not in self._forgotten]

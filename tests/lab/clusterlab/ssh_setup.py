@@ -116,7 +116,7 @@ def fail_over(scenario, records, names):
     written = records.wait_write(VM)
     cluster.node(home).freeze()
     wait_until(lambda: select(events(cluster, survivor), "fence_started"), 60.0, "fencing starts")
-    records.wait_write(VM, after=written, new_boot=True)
+    records.wait_new_boot(VM, after=written)
     records.verify(VM)
     scenario.step(f"{home} is powered on again and rejoins")
     wait_until(lambda: cluster.node(home).powered, 60.0, f"{home} is powered on")

@@ -70,8 +70,9 @@ def body(scenario):
         records.verify("vm1")
 
         scenario.step("n1 loses power, and vm1 continues on n2 with all its data")
+        cut = records.now()
         cluster.node("n1").power_cut()
-        records.wait_write("vm1", new_boot=True)
+        records.wait_new_boot("vm1", after=cut)
         view.wait_vms(cluster, "n2", {"vm1": "n2"}, 60.0)
         view.wait_agents(cluster, {"vm1": "n2"})
         records.verify("vm1")
@@ -82,8 +83,9 @@ def body(scenario):
         backups.write_payload(cluster, "vm1", 64)
         restore = ["restore", "vm1", "before-patch"]
         expect(backups.command(cluster, "n2", *restore).returncode == 1, "it did not ask")
+        begin = records.now()
         backups.require(cluster, "n2", *restore, "--overwrite")
-        records.wait_write("vm1", new_boot=True)
+        records.wait_new_boot("vm1", after=begin)
         found = in_guest(cluster, "vm1", "dd if=/dev/vda bs=65536 skip=16 count=1 | xxd -p")
         expect(bytes.fromhex(found) == payload, "the guest does not have the point's payload")
 

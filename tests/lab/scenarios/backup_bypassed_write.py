@@ -74,8 +74,9 @@ def body(scenario):
 
         scenario.step("the point that has found the block restores it")
         backups.write_payload(cluster, "vm1", 4, offset_mib=OFFSET_MIB)
+        begin = records.now()
         backups.require(cluster, "n2", "restore", "vm1", found["point"], "--overwrite")
-        records.wait_write("vm1", new_boot=True)
+        records.wait_new_boot("vm1", after=begin)
         read = in_guest(cluster, "vm1",
                         f"dd if=/dev/vda bs=4096 skip={OFFSET_MIB * 256} count=1 | xxd -p")
         expect(bytes.fromhex(read) == payload, "the guest does not have the changed block")

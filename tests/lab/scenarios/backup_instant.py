@@ -67,6 +67,7 @@ def roll_back(scenario, records, saved):
     cluster = scenario.cluster
     write_payloads(cluster, DISKS[:2])
     backups.require(cluster, "n2", "now", "vm1")
+    begin = records.now()
     backups.require(cluster, "n2", "restore", "vm1", "before-patch", "--overwrite")
     result = restore_results(cluster, "vm1")[-1]
     # On each disk, the first two segments have changed. The guest wrote three blocks of 64 KiB.
@@ -74,7 +75,7 @@ def roll_back(scenario, records, saved):
     expect(result["bytes_read"] <= DISK_BYTES + (2 << 20)
            and 0 < result["bytes_written"] <= 6 * 65536,
            f"the rollback has read only changed segments, and written changed blocks: {result}")
-    records.wait_write("vm1", new_boot=True)
+    records.wait_new_boot("vm1", after=begin)
     require_payloads(cluster, saved, ["vm1"])
 
 
@@ -95,7 +96,7 @@ def unfinished_restores(cluster, records, paths):
             list(pool.map(lambda vm: backups.command(
                 cluster, "n2", "restore", vm, "before-patch", "--instant", "--overwrite"), VMS))
         for vm in VMS:
-            records.wait_write(vm, after=begin, new_boot=True)
+            records.wait_new_boot(vm, after=begin)
         yield
 
 
@@ -126,8 +127,9 @@ def restart_daemon(scenario, records, saved, paths):
 def cut_power(scenario, records, saved, paths):
     cluster = scenario.cluster
     with unfinished_restores(cluster, records, paths):
+        cut = records.now()
         cluster.node("n1").power_cut()
-    records.wait_write("vm1", new_boot=True, deadline=DEADLINE)
+    records.wait_new_boot("vm1", after=cut, deadline=DEADLINE)
     records.verify("vm1")
     require_payloads(cluster, saved, ["vm1"])
     wait_until(lambda: restore_results(cluster, "vm2")[-1]["error"] == "overlay_missing", DEADLINE,
@@ -135,8 +137,9 @@ def cut_power(scenario, records, saved, paths):
     expect([process.name for process in cluster.qemu_processes()] == ["vm1"], "vm2 stays off")
 
     scenario.step("n1 returns with the overlay of vm2")
+    begin = records.now()
     cluster.node("n1").boot()
-    records.wait_write("vm2", new_boot=True, deadline=DEADLINE)
+    records.wait_new_boot("vm2", after=begin, deadline=DEADLINE)
     records.verify("vm2")
     require_payloads(cluster, saved, ["vm2"])
     expect(not overlays(cluster), f"no overlay remains: {overlays(cluster)}")

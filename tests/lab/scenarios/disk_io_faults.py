@@ -44,10 +44,11 @@ def body(scenario):
         faults_are_reported(scenario, iscsi)
 
         scenario.step("both storages are repaired")
+        repaired = witness.records.now()
         iscsi.process.signal(signal.SIGCONT)
         ceph.command("auth", "caps", "client.weak", "mon", "profile rbd", "osd", "profile rbd")
         cluster.node("n3").run(["virsh", "destroy", "vm1"])
-        witness.records.wait_write("vm1", new_boot=True, deadline=DEADLINE)
+        witness.records.wait_new_boot("vm1", after=repaired, deadline=DEADLINE)
         wait_until(lambda: all(vm["health"] != "unhealthy" for vm in vms(cluster, "n2").values()),
                    DEADLINE, "neither guest is unhealthy", 0.5)
         history = events(cluster, "n2")

@@ -100,11 +100,12 @@ def body(scenario):
         scenario.step("n1 loses power")
         witness.records.wait_write("vm1", disk="vdb")
         since = last_event(cluster, "n2")
+        cut = witness.records.now()
         cluster.node("n1").power_cut()
         wait_vms(cluster, "n2", {"vm1": "n3"})
         starts = notices.select(events(cluster, "n2", since), "vm_starting")
         expect([event["node"] for event in starts] == ["n3"], f"only n3 was tried: {starts}")
-        witness.records.wait_write("vm1", disk="vdb", new_boot=True, deadline=60)
+        witness.records.wait_new_boot("vm1", after=cut, disk="vdb", deadline=60)
         check_restart_move(scenario, directory)
         witness.records.forget("vm1", [ack for ack in witness.records.acks("vm1")
                                        if ack.disk in ("vdc", "vdd")])  # they are transient

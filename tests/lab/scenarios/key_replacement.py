@@ -248,7 +248,7 @@ def migrate_and_fail_over(scenario, guest, records):
     firmware.wait_logged(cluster, "n1", "n2", guest)
     written = records.wait_write(VM)
     cluster.node("n2").power_cut()
-    records.wait_write(VM, after=written, new_boot=True, deadline=2 * DEADLINE)
+    records.wait_new_boot(VM, after=written, deadline=2 * DEADLINE)
     view.wait_agents(cluster, {VM: view.vms(cluster, "n1")[VM]["node"]}, DEADLINE, 2.0)
     found = firmware.read(cluster, VM)
     expect(found == ({"before", "after"}, "after"), f"the guest reads its state: {found}")

@@ -101,8 +101,9 @@ def body(scenario):
         test.change("vdb: 6MiB", waiting=("domain",))
 
         scenario.step("a failover keeps the changes, and makes the one that waits")
+        cut = witness.records.now()
         cluster.node("n2").power_cut()
-        witness.records.wait_write("vm1", disk="vdb", new_boot=True)
+        witness.records.wait_new_boot("vm1", after=cut, disk="vdb")
         expect(not vm.wait_changes() and not vm.drift(), f"{vm.report()}")
         test.wait_guest(vcpus=2, memory_mib=256, interfaces=1, disks=[4, 8])
 
@@ -111,8 +112,9 @@ def body(scenario):
         cluster.ctl("n1", "vm", "stop", "vm1")
         view.wait_online(cluster)
         test.change("vdb: 12MiB", vcpus=1)
+        stopped = witness.records.now()
         cluster.ctl("n1", "vm", "start", "vm1")
-        witness.records.wait_write("vm1", disk="vdb", new_boot=True)
+        witness.records.wait_new_boot("vm1", after=stopped, disk="vdb")
         test.wait_guest(vcpus=1, memory_mib=256, interfaces=1, disks=[4, 12])
         witness.records.verify("vm1")
 

@@ -71,7 +71,7 @@ def body(scenario):
         second.shell("virsh -c qemu+tls://n1/system hostname")
         written = witness.records.wait_write(VM)
         tutorial.follow(until="Pull the power cords")
-        witness.records.wait_write(VM, after=written, new_boot=True, deadline=DEADLINE)
+        witness.records.wait_new_boot(VM, after=written, deadline=DEADLINE)
     scenario.require_no_duplicates(witness)
     leave(scenario, first)
 

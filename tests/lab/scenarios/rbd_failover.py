@@ -121,7 +121,7 @@ def recover(scenario, ceph, records, what, fault):
     scenario.step(what)
     begin = time.monotonic()
     fault()
-    rbd, iscsi = (records.wait_write(vm, after=begin, new_boot=True, deadline=DEADLINE) - begin
+    rbd, iscsi = (records.wait_new_boot(vm, after=begin, deadline=DEADLINE) - begin
                   for vm in ("vm1", "vm2"))
     scenario.measured("first write on iSCSI", iscsi)
     scenario.measured("first write on RBD", rbd)
@@ -141,7 +141,7 @@ def lock_of_a_backup_tool_stays(scenario, ceph, records):
     bystander = Bystander(cluster, ceph, "n3", "vm1")
     blocklisted, begin = ceph.blocklist(), time.monotonic()
     kill_qemu([process for process in cluster.qemu_processes() if process.name == "vm1"])
-    records.wait_write("vm1", after=begin, new_boot=True, deadline=DEADLINE)
+    records.wait_new_boot("vm1", after=begin, deadline=DEADLINE)
     bystander.require_alive()
     expect(ceph.blocklist() == blocklisted, f"no client was blocklisted: {ceph.blocklist()}")
     alarms = status(cluster, "n2")["alarms"]

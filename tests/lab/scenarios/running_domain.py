@@ -49,9 +49,10 @@ def body(scenario):
         original = vm.declared()
         reply = vm.apply(original)
         expect(reply.returncode == 0 and reply.has("config_outdated_disk_ignored"), f"{reply}")
+        cut = records.now()
         cluster.node("n1").power_cut()
         wait_vms(cluster, "n3", {"vm1": "n2"})
-        records.wait_write("vm1", new_boot=True)
+        records.wait_new_boot("vm1", after=cut)
         scenario.step(f"{records.verify('vm1')} acknowledged records are intact")
         expect(MAC in vm.virsh("domiflist"), "the attached interface is present")
 

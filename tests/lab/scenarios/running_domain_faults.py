@@ -30,7 +30,7 @@ def crash_qemu(cluster):
 
 
 def verify_after(scenario, records, since):
-    records.wait_write("vm1", after=since, new_boot=True, deadline=DEADLINE)
+    records.wait_new_boot("vm1", after=since, deadline=DEADLINE)
     scenario.step(f"    {records.verify('vm1')} acknowledged records are intact")
 
 

@@ -164,7 +164,7 @@ def fail_over(scenario, cluster, records, lost, inject_fault):
     scenario.measured(f"{VM} runs on {hosts[-1]} after", time.monotonic() - begin)
     expect(not cluster.node(lost).powered, f"{lost} is powered off")
     wait_agents(cluster, {VM: hosts[-1]}, interval=1.0)
-    records.wait_write(VM, after=begin, new_boot=True)
+    records.wait_new_boot(VM, after=begin)
     records.verify(VM)
     deaths = deaths_since(cluster, "n1", since)
     expect([event["node"] for event in deaths] == [lost],

@@ -54,8 +54,9 @@ def body(scenario):
         write("vda", 2)
 
         scenario.step("its node fails")
+        cut = witness.records.now()
         home.node("n2").power_cut()
-        witness.records.wait_write("vm1", new_boot=True)
+        witness.records.wait_new_boot("vm1", after=cut)
         write("vda", 3)
 
         scenario.step("a disk is added, and then grows")

@@ -38,7 +38,7 @@ def body(scenario):
         written = witness.records.wait_write(VM)
         tutorial.follow(until="Pull the power cords")
         expect("fence_started" in kinds(cluster, "n2"), "n1 was fenced")
-        witness.records.wait_write(VM, after=written, new_boot=True)
+        witness.records.wait_new_boot(VM, after=written)
         witness.records.verify(VM)
 
         scenario.step("n1 is powered on again and rejoins")
@@ -54,7 +54,7 @@ def body(scenario):
                "the reserve covers a loss of power")
         written = witness.records.wait_write(VM)
         tutorial.follow(until="Run a drill")
-        witness.records.wait_write(VM, after=written, new_boot=True)
+        witness.records.wait_new_boot(VM, after=written)
         witness.records.verify(VM)
         expect(not any(tutorial.watchdogs[name].resets() for name in ("n2", "n3")),
                "no sound host was reset")

@@ -124,8 +124,9 @@ def mixed_nodes(lab):
     lab.migrate("vm1", "n1")
 
     lab.scenario.step("the old node n2 loses power")
+    cut = lab.records.now()
     lab.home.node("n2").power_cut()
-    lab.records.wait_write("vm2", new_boot=True)
+    lab.records.wait_new_boot("vm2", after=cut)
     lab.home.node("n2").boot()
     view.wait_online(lab.home, deadline=DEADLINE)
     lab.homes["vm2"] = view.vms(lab.home, "n1")["vm2"]["node"]
