@@ -1,10 +1,13 @@
 """Runs commands in guests through the QEMU guest agent."""
 
 import base64
+import contextlib
 import json
 
 from .system import CommandFailed, LabError
-from .wait import wait_until
+from .wait import WaitTimeout, wait_until
+
+AGENT_DELAY = 20.0
 
 
 def virsh_of(cluster):
@@ -21,6 +24,10 @@ def virsh_of(cluster):
 def run_in_guest(virsh, vm, command, deadline=20.0):
     """Runs a shell command in a VM, and returns its output as bytes. For `virsh`, see virsh_of.
     Raises LabError unless the command exits with 0, and WaitTimeout after `deadline` seconds."""
+    # The agent may lag behind the first write of a boot, and behind the end of a migration. If it
+    # stays silent, the next request fails with libvirt's explanation.
+    with contextlib.suppress(WaitTimeout):
+        wait_until(lambda: _responds(virsh, vm), AGENT_DELAY)
     pid = _start(virsh, vm, command)
     state = {}
 
@@ -44,6 +51,14 @@ def in_guest(cluster, name, command, wait=True):
     except CommandFailed:
         pass
     return None
+
+
+def _responds(virsh, vm):
+    try:
+        _send(virsh, vm, "guest-ping")
+    except CommandFailed:
+        return False
+    return True
 
 
 def _start(virsh, vm, command):

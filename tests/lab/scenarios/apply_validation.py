@@ -19,7 +19,8 @@ from clusterlab import declarations  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
-from clusterlab.view import status, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import doctor, status, vms, wait_online, wait_vms  # noqa: E402
+from clusterlab.wait import wait_until  # noqa: E402
 
 LOCATED_ERROR = re.compile(r"^\S+\.(?:yaml|xml):\d+:\d+: .+")
 
@@ -29,10 +30,11 @@ def body(scenario):
     folder = os.path.join(cluster.topology.directory, "declarations")
     declarations.write(cluster.topology, folder, workers=["n1"], backup="n2", vms_per_node=1)
     valid = os.path.join(folder, "lab.yaml")
+    wait_until(lambda: has(doctor(cluster, "n1")[1], "waiting_for_init"), 30.0, "n1 awaits `init`")
     early = cluster.ctl_json("n1", "apply", "-f", valid)
     expect(early.rejected("config_cluster_not_initialized", "waiting_for_init"),
            f"apply is rejected before init: {early}")
-    cluster.ctl("n1", "init", cluster.topology.prefix)
+    cluster.init()
     wait_online(cluster)
     again = cluster.ctl_json("n2", "init", "other")
     expect(again.rejected("init_already_member"), f"a second init is rejected: {again}")

@@ -59,7 +59,7 @@ def body(scenario):
     cluster = scenario.cluster
     files = Files(cluster)
     declarations.write(cluster.topology, files.folder, workers=["n1"], backup="n2", vms_per_node=1)
-    cluster.ctl("n1", "init", cluster.topology.prefix)
+    cluster.init()
     wait_online(cluster)
     lab = os.path.join(files.folder, "lab.yaml")
     cluster.ctl("n1", "apply", "-f", lab)

@@ -33,13 +33,14 @@ DOMAIN = ("<domain type='qemu'><name>bare</name><memory unit='MiB'>16</memory>"
 def body(scenario):
     cluster = scenario.cluster
     scenario.step("before `init`, the only problem is the missing cluster")
+    wait_until(lambda: has(doctor(cluster, "n1")[1], "waiting_for_init"), 30.0, "n1 awaits `init`")
     code, checks = doctor(cluster, "n1")
     problems = with_result(checks, "problem")
     expect(code == 1 and len(problems) == 1 and has(problems, "waiting_for_init"),
            f"exit code {code}: {problems}")
 
     scenario.step("nodes without a fence device are a problem")
-    cluster.ctl("n1", "init", cluster.topology.prefix)
+    cluster.init()
     wait_online(cluster)
     code, checks = doctor(cluster, "n1")
     problems = [notice["code"] for notice in with_result(checks, "problem")]

@@ -35,7 +35,6 @@ def body(scenario):
     scenario.step(f"its state takes {size} bytes; it migrates to n2")
     cluster.ctl("n1", "vm", "migrate", "win", "--to", "n2")
     wait_vms(cluster, "n3", {"win": "n2"})
-    wait_agents(cluster, {"win": "n2"})  # QEMU must translate the guest's code again
     expect(firmware.read(cluster, "win") == ({"before"}, "before"), "the state has migrated")
     firmware.write(cluster, "win", "after")
     scenario.measured("a write is logged after", firmware.wait_logged(cluster, "n3", "n2", guest))

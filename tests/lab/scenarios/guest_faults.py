@@ -89,7 +89,7 @@ def watchdog_fires(scenario, cluster):
     # The reboot of a guest that has not passed a check yet is logged in another form.
     wait_until(lambda: vms(cluster, "n1")["vm1"]["health"] == "healthy", DEADLINE, "vm1 is healthy")
     since, before = last_event(cluster, "n1"), cluster.qemu_pids()
-    in_guest(cluster, "vm1", START_WATCHDOG)
+    in_guest(cluster, "vm1", START_WATCHDOG, wait=False)
 
     def rebooted():
         return select(events(cluster, "n1", since), "vm_rebooted")

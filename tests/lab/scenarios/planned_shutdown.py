@@ -8,6 +8,7 @@ daemon stays down, and its node is fenced (on_daemon_death).
 
 import os
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
@@ -60,12 +61,14 @@ def group_stops_and_starts(scenario, cluster):
               if uuid not in [vms(cluster, "n1")[name]["uuid"] for name in SHOP]}
     since = last_event(cluster, "n1")
     cluster.ctl("n1", "group", "stop", "shop")
-    expect(vms_in_events(cluster, since, "vm_stopped") == ["vm3", "vm1"], "vm3 stopped before vm1")
+    stopped = vms_in_events(cluster, "n1", since, "vm_stopped")
+    expect(stopped == ["vm3", "vm1"], f"vm3 stopped before vm1: {stopped}")
     expect(cluster.qemu_pids() == others, "no other VM was affected")
     scenario.step("`group start shop`: the database, then its application")
     since = last_event(cluster, "n1")
     cluster.ctl("n3", "group", "start", "shop")
-    expect(vms_in_events(cluster, since, "vm_running") == ["vm1", "vm3"], "vm1 started before vm3")
+    running = vms_in_events(cluster, "n3", since, "vm_running")
+    expect(running == ["vm1", "vm3"], f"vm1 started before vm3: {running}")
     wait_agents(cluster, SHOP)
 
 
@@ -74,7 +77,7 @@ def cluster_is_power_cycled(scenario, cluster):
     since = last_event(cluster, "n1")
     cluster.ctl("n2", "cluster", "shutdown", "--reason", "electrical work")
     expect(not cluster.qemu_pids(), "no VM runs")
-    stopped = vms_in_events(cluster, since, "vm_stopped")
+    stopped = vms_in_events(cluster, "n2", since, "vm_stopped")
     expect(sorted(stopped) == sorted(HOMES), f"every VM was stopped once: {stopped}")
     expect(stopped.index("vm3") < stopped.index("vm1"), f"vm3 stopped before vm1: {stopped}")
     for name in cluster.nodes:
@@ -89,18 +92,19 @@ def cluster_is_power_cycled(scenario, cluster):
     since = last_event(cluster, "n3")
     cluster.ctl("n3", "cluster", "start")
     scenario.measured("every VM runs again after", wait_vms(cluster, "n3", HOMES, DEADLINE))
-    running = vms_in_events(cluster, since, "vm_running")
+    running = vms_in_events(cluster, "n3", since, "vm_running")
     expect(running.index("vm1") < running.index("vm3"), f"vm1 started before vm3: {running}")
     wait_agents(cluster, HOMES)
 
 
 def daemon_stays_down(scenario, cluster):
     scenario.step("n1's daemon stays down, so n1 is fenced")
-    since = last_event(cluster, "n2")
+    since, begin = last_event(cluster, "n2"), time.monotonic()
     cluster.node("n1").hold_service("clusterd")
     wait_until(lambda: node_state(cluster, "n2", "n1") == "daemon_down", DEADLINE,
                "n1's daemon is down")
-    took = wait_vms(cluster, "n2", {"vm1": "n3", "vm2": "n3"}, DEADLINE)
+    wait_vms(cluster, "n2", {"vm1": "n3", "vm2": "n3"}, DEADLINE)
+    took = time.monotonic() - begin
     scenario.measured("its VMs run on n3 after", took)
     expect(took > REJOIN_TIMEOUT * 0.8, "n1 was not fenced before rejoin_timeout expired")
     expect(not cluster.node("n1").powered, "n1 is powered off")
@@ -109,9 +113,10 @@ def daemon_stays_down(scenario, cluster):
            f"the history shows the cause: {fences}")
 
 
-def vms_in_events(cluster, since, kind):
-    """Returns the VMs of the events of this kind, oldest first."""
-    return [event["vm"] for event in events(cluster, "n2", since) if event["kind"] == kind]
+def vms_in_events(cluster, via, since, kind):
+    """Returns the VMs of the events of this kind, oldest first. `via` must be the node that has run
+    the command, since the others may lag."""
+    return [event["vm"] for event in events(cluster, via, since) if event["kind"] == kind]
 
 
 if __name__ == "__main__":
