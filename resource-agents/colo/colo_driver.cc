@@ -47,6 +47,12 @@ std::string key_owner(VmId vm, OpId secondary) {
   return "pair " + vm.str() + " " + secondary.str();
 }
 
+bool is_link_up(const std::string& xml) {
+  pugi::xml_document document;
+  document.load_string(xml.c_str());
+  return !document.select_node("/domain/devices/interface/link[@state='down']");
+}
+
 // The primary of one VM on this node. Its requests run one after another, and each new one cancels
 // the one before it.
 struct Primary {
@@ -106,8 +112,9 @@ class ColoDriver final : public libvirt::PairDriver,
       PairQemu qemu(vm, name);
       qemu.connect(kConnectTimeout);
       leave_primary(qemu);
+      resume_through_libvirt(qemu, session);
       require(install_copy(disk, require(storage_user(session, xml, disk.declared))));
-      open_network(qemu);
+      open_network(qemu, is_link_up(xml));
     }));
   }
 

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <mutex>
 
 #include "clusterd/os/migration_ports.h"
 #include "resource-agents/colo/pair_parts.h"
@@ -21,8 +22,13 @@ constexpr const char* kReplication = "pair-replication";
 // checks for it, because it cannot receive the earlier attempt's event.
 constexpr const char* kUnverified = "pair-unverified";
 
-void add_null_device(PairQemu& qemu, const std::string& id) {
-  qemu.run("chardev-add", {{"id", id}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
+void set_link(PairQemu& qemu, const std::string& netdev, bool up) {
+  qemu.run("set_link", {{"name", netdev}, {"up", up}});
+}
+
+void mark_unverified(PairQemu& qemu) {
+  qemu.run("chardev-add",
+           {{"id", kUnverified}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
 }
 
 bool is_unverified(PairQemu& qemu) {
@@ -96,17 +102,9 @@ void require_sound_disk(PairQemu& qemu) {
 }  // namespace
 
 SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
-  if (const auto netdev = guest_netdev(qemu)) {
-    for (const std::string queue : {"tx", "rx"}) {
-      const std::string id = "pair-drop-" + queue;
-      add_null_device(qemu, id);
-      qemu.run("object-add", {{"qom-type", "filter-redirector"},
-                              {"id", id},
-                              {"netdev", *netdev},
-                              {"queue", queue},
-                              {"outdev", id}});
-    }
-  }
+  // The backend now drops all frames. The guest gets its link back with the primary's state. A
+  // filter would not do, because QEMU disables all filters when a takeover begins (F4).
+  if (const auto netdev = guest_netdev(qemu)) set_link(qemu, *netdev, false);
   const GuestDisk disk = guest_disk(qemu);
   add_overlay(qemu, kHiddenOverlay, disk.node, disk.size);
   add_overlay(qemu, kActiveOverlay, kHiddenOverlay, disk.size);
@@ -117,6 +115,9 @@ SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
                             {"file", kActiveOverlay}});
   attach_node(qemu, disk, kReplication);
   enable_colo(qemu, "server", key);
+  // Another secondary must not take the port for the memory while it is briefly free.
+  static std::mutex choosing_ports;
+  const std::lock_guard turn(choosing_ports);
   SecondaryEndpoint endpoint;
   endpoint.disk_port = listen_in_range([&](std::uint16_t port) {
     qemu.run("nbd-server-start", {{"addr", any_address(port)}, {"tls-creds", kCredentials}});
@@ -143,19 +144,23 @@ void leave_primary(PairQemu& qemu) {
   if (is_unverified(qemu))
     throw Failure{rejected, "an earlier attempt may have loaded a part of a checkpoint"};
   const Json colo = qemu.run("query-colo-status");
+  const bool is_repeated = colo.at("mode") != "secondary";
   bool was_idle = true;
-  if (colo.at("mode") == "secondary") {
+  if (!is_repeated) {
     was_idle = await_last_checkpoint(qemu);
     qemu.attempt("nbd-server-stop");  // rejected if an earlier attempt has stopped it
     require_sound_disk(qemu);
-    if (!was_idle) add_null_device(qemu, kUnverified);
+    if (!was_idle) mark_unverified(qemu);
     qemu.run("x-colo-lost-heartbeat");
   } else if (colo.at("last-mode") != "secondary") {
     throw Failure{rejected, "the secondary has received no checkpoint"};
   }
   // QEMU merges both overlays into the copy, and then attaches that.
   qemu.await("the takeover", Duration(30000), [&] {
-    if (qemu.sever_peer() || !qemu.run("query-status").at("running")) return false;
+    if (qemu.sever_peer()) return false;
+    // An earlier attempt may have ended within resume_through_libvirt().
+    const std::string status = qemu.run("query-status").at("status");
+    if (status != "running" && !(is_repeated && status == "paused")) return false;
     const auto graph = block_graph(qemu);
     return graph.contains(kReplication) && graph.at(kReplication).size() == 1 &&
            graph.at(kReplication).front() != kActiveOverlay;
@@ -171,8 +176,23 @@ void leave_primary(PairQemu& qemu) {
   }
 }
 
-void open_network(PairQemu& qemu) {
-  delete_objects(qemu, {"pair-drop-tx", "pair-drop-rx"});
+void resume_through_libvirt(PairQemu& qemu, libvirt::Session& session) {
+  const libvirt::Domain domain = libvirt::find_domain(session, qemu.domain().vm);
+  if (!domain) throw Failure{rejected, libvirt::last_error("cannot find the domain").message};
+  qemu.run("stop");
+  qemu.await("libvirt's resumption of the guest", kCommandTimeout, [&] {
+    if (session.call("virDomainResume", [&] { return virDomainResume(domain.get()); }) == 0) {
+      return true;
+    }
+    // libvirt rejects the call until it has received the event of the pause.
+    if (libvirt::last_error_code() == VIR_ERR_OPERATION_INVALID) return false;
+    throw Failure{rejected, libvirt::last_error("cannot resume the guest").message};
+  });
+}
+
+void open_network(PairQemu& qemu, bool is_link_up) {
+  if (const auto netdev = guest_netdev(qemu)) set_link(qemu, *netdev, is_link_up);
+  delete_objects(qemu, {});
   // The rounds cover the 30 seconds for which a bridge with STP blocks a port.
   qemu.run("announce-self", {{"initial", 20}, {"step", 100}, {"max", 5000}, {"rounds", 26}});
 }

@@ -17,7 +17,12 @@ namespace clusterd::colo {
 // that it has written. The guest still sends nothing. It may be repeated.
 void leave_primary(PairQemu& qemu);
 
-// Connects the guest to its network, and announces it there. It may be repeated.
-void open_network(PairQemu& qemu);
+// Pauses the guest, which flushes the writes that QEMU has merged into the copy, and resumes it
+// through libvirt. Only then does libvirt activate a macvtap device, the entries of a bridge that
+// it manages, and the routes of an interface. It may be repeated.
+void resume_through_libvirt(PairQemu& qemu, libvirt::Session& session);
+
+// Gives the guest's link its declared state, and announces the guest. It may be repeated.
+void open_network(PairQemu& qemu, bool is_link_up);
 
 }  // namespace clusterd::colo

@@ -39,17 +39,17 @@ class PairLab:
             "networks": {"eth0": {"bridge": network.GUEST_BRIDGE, "address": f"{ADDRESS}/24"}},
             "cloud_init": {"user_data": "#cloud-config\n"}}})
 
-    def wait_state(self, *states, via="n1", interval=0.5):
+    def wait_state(self, *states, via="n1", interval=0.5, name=VM):
         """Waits until the running VM has a secondary and one of these states of fault tolerance.
         Returns its status. Raises WaitTimeout, and prints the last status then."""
         vm = {}
 
         def reached():
-            vm.update(view.vms(self.cluster, via).get(VM, {"state": None}))
+            vm.update(view.vms(self.cluster, via).get(name, {"state": None}))
             pair = vm.get("fault_tolerance")
             return vm["state"] == "running" and pair["secondary"] and pair["state"] in states
         try:
-            wait_until(reached, DEADLINE, f"{VM} is {' or '.join(states)}", interval)
+            wait_until(reached, DEADLINE, f"{name} is {' or '.join(states)}", interval)
         except Exception:
             print(vm.get("reason"), vm.get("fault_tolerance"), flush=True)
             raise
@@ -60,10 +60,10 @@ class PairLab:
         vm = self.wait_state("protected", via=via)
         return vm["node"], vm["fault_tolerance"]["secondary"]
 
-    def qemu(self, node):
+    def qemu(self, node, name=VM):
         """Returns the QemuProcess of the VM on a node, or None."""
         return next((one for one in self.cluster.qemu_processes()
-                     if one.node == node and one.name == VM), None)
+                     if one.node == node and one.name == name), None)
 
     def copies(self):
         """Returns the disk copies of secondaries."""

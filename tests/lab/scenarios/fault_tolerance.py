@@ -8,6 +8,7 @@ is being established. Only the loss of the primary at such a time may restart th
 FAULTS=N sets their number, SEED=N their order, and ONLY=KIND[:early],... lists them instead.
 """
 
+import json
 import os
 import random
 import signal
@@ -17,7 +18,8 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import drills, network, pairs, view  # noqa: E402
+from clusterlab import bare_guest, drills, generated_vms, network, pairs, view  # noqa: E402
+from clusterlab.guests import disk_element  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.pairs import DEADLINE, VM  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -29,6 +31,7 @@ KINDS = [f"{fault}-{role}" for fault in ("power", "isolate", "qemu", "daemon", "
          for role in ("primary", "secondary")]
 KINDS += ["sever-primary", "disk-primary", "migrate-primary"]  # the last two need a protected pair
 DISK_PORT = 49214  # the last but one of libvirt's migration ports
+ROUTER = "192.0.2.1"
 RESTARTING = {"power-primary", "isolate-primary", "qemu-primary"}
 
 
@@ -184,20 +187,47 @@ def check_status(lab):
 
 
 def check_renamed_disk(lab, writer):
-    """A takeover that created the declared file again would leave the renamed one outdated."""
+    """A takeover that created the declared file again would leave the renamed one outdated. The
+    guest runs until that failure, and a reply of it would acknowledge a write that is then lost."""
     primary, secondary = lab.wait_protected()
     since, connections = view.last_event(lab.cluster, secondary), writer.connections
     disk, = lab.storage.glob(f"{VM}*vda*")
+    host = lab.cluster.node(secondary)
+    host.run(["nft", "-f", "-"], stdin_text=(
+        "table bridge guest { counter frames {}; chain in { type filter hook prerouting priority 0;"
+        ' iifname "vnet*" counter name frames; }; }'))
     renamed = disk.rename(disk.with_name("renamed"))
     lab.qemu(primary).identity.signal(signal.SIGKILL)
     Faults(lab).wait_event(secondary, since, "takeover_failed", "secondary_voided",
                            "takeover_completed")
     expect(not disk.exists(), "the secondary has not created the file again")
+    counter = json.loads(host.run(["nft", "--json", "list", "counters"]).stdout)["nftables"][-1]
+    expect(counter["counter"]["packets"] == 0, f"the secondary has sent no frame: {counter}")
     renamed.rename(disk)
     lab.wait_protected()
     writer.reconnect(connections)
     writer.wait_progress(DEADLINE)
     writer.require_complete()
+
+
+def check_routed_interface(lab):
+    """libvirt gives this interface its address only when libvirt itself resumes the guest. The same
+    holds for activating a macvtap device, which the lab's nodes cannot open."""
+    disk, xml = lab.storage / "vm1.raw", lab.storage / "vm1.xml"
+    generated_vms.write_sector_image(disk)
+    xml.write_text(bare_guest.domain_xml(
+        disk_element(disk) + "<interface type='ethernet'><mac address='52:54:00:00:07:01'/>"
+        f"<source><ip address='{ROUTER}' prefix='30'/></source><model type='virtio'/></interface>"))
+    generated_vms.require_applied(lab.cluster,
+                                  vms={"vm1": {"domain": str(xml), "fault_tolerant": True}})
+    vm = lab.wait_state("protected", name="vm1")
+    secondary = vm["fault_tolerance"]["secondary"]
+    since = view.last_event(lab.cluster, secondary)
+    lab.qemu(vm["node"], "vm1").identity.signal(signal.SIGKILL)
+    Faults(lab).wait_event(secondary, since, "takeover_completed")
+    addresses = lab.cluster.node(secondary).run(["ip", "-brief", "address"]).stdout
+    expect(f"{ROUTER}/30" in addresses, f"{secondary} is the guest's router: {addresses}")
+    lab.cluster.ctl("n1", "vm", "stop", "vm1", "--force")
 
 
 def body(scenario):
@@ -221,6 +251,9 @@ def body(scenario):
 
         scenario.step("a secondary does not take over from a renamed disk file")
         check_renamed_disk(lab, writer)
+
+        scenario.step("a takeover activates an interface that is not on a bridge")
+        check_routed_interface(lab)
 
         scenario.step("without the key, the VM starts from the declared file, which is current")
         lab.declare(False)
