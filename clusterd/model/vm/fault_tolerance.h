@@ -11,6 +11,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/firmware.h"
 
@@ -80,9 +81,10 @@ struct ReplicableRun {
   std::string disk;  // the target of the disk that the guest writes, such as vda
   bool reports_panics = false;
   ClusterTime since;
-  bool paired = false;  // it has had a secondary
+  CpuMode cpu = CpuMode::none;  // the mode in `xml`
+  bool paired = false;          // it has had a secondary
 
-  CLUSTERD_FIELDS(s.xml, s.disk, s.reports_panics, s.since, s.paired);
+  CLUSTERD_FIELDS(s.xml, s.disk, s.reports_panics, s.since, s.cpu, s.paired);
   friend bool operator==(const ReplicableRun&, const ReplicableRun&) = default;
 };
 

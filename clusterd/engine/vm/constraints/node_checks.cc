@@ -84,8 +84,8 @@ bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
 
 // A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
 // target in the same pool. A named model is already covered by the constraints of a start.
-bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
-  switch (rules.cpu.mode) {
+bool is_cpu_compatible(CpuMode mode, const HostFacts& from, const HostFacts& to) {
+  switch (mode) {
     case CpuMode::none:
     case CpuMode::custom:
       return true;
@@ -214,7 +214,11 @@ std::optional<Exclusion> cpu_pool(const PlacementVm& vm, const PlacementNode& no
   const auto source = vm.source();
   if (!source) return std::nullopt;
   const HostFacts& from = vm.cluster().nodes.at(*source).facts;
-  if (is_cpu_compatible(vm.rules(), from, node.state->facts)) return std::nullopt;
+  // The declaration may have changed since the start. libvirt then refuses a live migration to an
+  // unsuitable CPU, but nothing compares that of a secondary.
+  const CpuMode mode =
+      is_replicable(vm.state()) ? vm.state().fault_tolerance->run->cpu : vm.rules().cpu.mode;
+  if (is_cpu_compatible(mode, from, node.state->facts)) return std::nullopt;
   return exclude(node.id, ExclusionKind::cpu, detail,
                  [&] { return notice::excluded_cpu_pool(node_name(vm.cluster(), *source)); });
 }

@@ -67,6 +67,16 @@ void add_device_features(const VmDeclaration& vm, std::vector<Notice>& features)
   }
 }
 
+// COLO holds only IPv4 packets until the next checkpoint.
+void add_address_features(const VmDeclaration& vm, std::vector<Notice>& features) {
+  for (const auto& [name, network] : vm.hardware.networks) {
+    for (const std::string& address : network.address) {
+      if (address.find(':') == std::string::npos) continue;
+      features.push_back(notice::feature_ipv6_address(address));
+    }
+  }
+}
+
 // Returns the unsupported settings that would take effect while the guest runs.
 std::vector<Notice> policy_features(const Configuration& config, const Relations& relations,
                                     const std::string& name) {
@@ -171,6 +181,7 @@ std::vector<Finding> check_fault_tolerance(const ClusterState& state, const Conf
       features.push_back(notice::feature_restore());
     }
     add_device_features(vm, features);
+    add_address_features(vm, features);
     for (const Notice& feature : features) {
       findings.push_back({path, notice::config_fault_tolerance_unsupported(feature)});
     }

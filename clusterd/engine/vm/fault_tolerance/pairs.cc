@@ -156,7 +156,7 @@ void begin_replicable_run(const ClusterState& state, VmState& vm, NodeId node,
   const VmDeclaration& declaration = *vm_declaration(state, vm);
   pair.run = {state.config.domain_xml.at(declaration.domain.xml),
               replicated_disks(declaration).front().substr(kDiskKey.size()), reports_panics,
-              state.time};
+              state.time, declaration.domain.cpu.mode};
 }
 
 void follow_handover(const ClusterState& state, VmState& vm) {

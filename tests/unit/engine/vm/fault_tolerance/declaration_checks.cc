@@ -1,13 +1,15 @@
 #include "clusterd/engine/vm/fault_tolerance/declaration_checks.h"
-#include "clusterd/engine/placement/secondaries/pair_status.h"
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/placement/secondaries/pair_status.h"
+#include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/model/config/storage_queries.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/fault_tolerance.h"
+#include "clusterd/notices/scheduler.h"
 #include "tests/support/domain_text.h"
 #include "tests/support/logged_cluster.h"
 
@@ -95,6 +97,30 @@ TEST_CASE_METHOD(PairCluster, "fault tolerance: each unsupported policy is named
   CHECK(rejects(notice::feature_failback));
   CHECK(rejects(notice::feature_recovery_plan));
   CHECK(rejects(notice::feature_affinity));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a declared IPv6 address is rejected") {
+  std::vector<std::string>& addresses = next.vms["web"].hardware.networks["eth0"].address;
+  addresses = {"192.0.2.7/24"};
+  CHECK(errors().empty());
+  addresses.push_back("2001:db8::7/64");
+  CHECK(rejects(notice::feature_ipv6_address));
+}
+
+TEST_CASE_METHOD(PairCluster, "fault tolerance: a secondary needs the CPU of the running guest") {
+  state().config = next;
+  for (const NodeId id : {n1, n2}) {
+    state().nodes.at(id).facts.cpu_model = "EPYC";
+    state().nodes.at(id).facts.cpu_features = Digest{id.value};
+  }
+  state().config.domain_xml[state().config.vms.at("web").domain.xml] = "<domain/>";
+  declare_fault_tolerance(vm_state("web"), true);
+  begin_replicable_run(state(), vm_state("web"), n1, false);
+  CHECK_FALSE(check_secondary_node(state(), web, n2));
+  state().config.vms["web"].domain.cpu.mode = CpuMode::host_passthrough;
+  begin_replicable_run(state(), vm_state("web"), n1, false);
+  state().config.vms["web"].domain.cpu.mode = CpuMode::custom;
+  CHECK(check_secondary_node(state(), web, n2).value().contains(notice::excluded_cpu_pool));
 }
 
 TEST_CASE_METHOD(PairCluster, "fault tolerance: the seed disk must be a file") {
