@@ -158,7 +158,7 @@ class SimHypervisor final : public Hypervisor {
     constexpr std::uint64_t kMemory = 1ULL << 30;
     post(CopyProgress{host_.outgoing.at(vm), vm, kMemory, kMemory / 100 * (100 - percent)});
   }
-  // Sets the function that is called when a guest has booted.
+  // Sets the function that is called when a guest has booted, or its pair stalls or continues.
   void on_guest_up(std::function<void(VmId)> callback) { guest_up_ = std::move(callback); }
   // The host's capabilities. The daemon receives a change with the next domain list.
   HostFacts& facts() { return facts_; }

@@ -145,13 +145,15 @@ void SimHypervisor::watch_primary(const ControlPrimary& request, SimTime until, 
     if (!guest.link) return;  // this is another QEMU process
     if (guest.qemu_hang != SimQemuHang::none) return watch_primary(request, until);
     SimPairLink& link = *guest.link;
+    const bool is_sound = is_link_sound(vm, link);
+    if (std::exchange(link.stalled, !is_sound) == is_sound && guest_up_) guest_up_(vm);
     const bool is_reset = env_.connected(host_.id, link.to) && !env_.world.secondary_at(vm, link);
     if (is_reset || stalled >= kCheckpointStall || guest.state == DomainState::paused_io_error ||
         guest.state == DomainState::crashed) {
       link.broken = true;
       return post(ReportPair{vm, request.secondary, PairStatus::failed, "a checkpoint has failed"});
     }
-    if (!is_link_sound(vm, link)) return watch_primary(request, until, stalled + kInterval);
+    if (!is_sound) return watch_primary(request, until, stalled + kInterval);
     const SimTime now = env_.queue.now();
     if (now < until) {
       if (!link.holds_output && (until - now) / kInterval % 5 == 0) {

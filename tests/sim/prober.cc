@@ -90,7 +90,9 @@ void SimProber::run_check(VmId vm, const std::string& check) {
   const bool agent = alive && !domain->agent_dead;
   const auto broken = env_.broken_apps.find(vm);
   const bool recovered = broken == env_.broken_apps.end() || broken->second <= env_.queue.now();
-  const bool app = alive && !domain->app_dead && recovered && !env_.waits_for_storage(host_, vm) &&
+  const bool is_held = domain->link && domain->link->holds_output && domain->link->stalled;
+  const bool app = alive && !domain->app_dead && recovered && !is_held &&
+                   !env_.waits_for_storage(host_, vm) &&
                    env_.mirrors->guest_io(host_.id, vm) != MirrorIo::waits;
   const bool needs_agent = check == kAgentCheck || state.exec;
   const bool passes = (check == kAgentCheck || app) && (agent || !needs_agent);

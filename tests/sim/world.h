@@ -28,6 +28,7 @@ struct SimPairLink {
   NodeId to;
   bool holds_output = false;  // the synchronization has completed
   bool broken = false;
+  bool stalled = false;  // no checkpoint completes
 };
 
 struct SimDomain {

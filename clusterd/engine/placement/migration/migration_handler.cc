@@ -67,14 +67,15 @@ void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& l
   }
 }
 
-// Only its daemon can disconnect a primary (F2). Until the daemon returns, the guest would stall
-// without its void secondary.
+// Only its daemon can disconnect a primary, and only in a committed view (F2). Until then, the
+// guest would stall without its void secondary.
 bool keeps_primary_running(const StepContext& context, const VmState& vm,
                            const VmOperation& operation) {
+  const ClusterState& state = context.state();
   const bool is_removal = vm.stale_target && vm.stale_target->id == operation.id;
   return is_removal && is_replicable(vm) &&
          std::ranges::any_of(vm.holders, [&](const auto& holder) {
-           return context.state().view.daemon_down.contains(holder.first.node);
+           return member_of(state, holder.first.node) == nullptr || view_blocker(state);
          });
 }
 

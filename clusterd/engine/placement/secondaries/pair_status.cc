@@ -5,6 +5,7 @@
 #include "clusterd/engine/placement/secondaries/apply_secondaries.h"
 #include "clusterd/engine/placement/secondaries/plan_secondaries.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/fault_tolerance.h"
 
 namespace clusterd {
@@ -64,10 +65,8 @@ std::optional<FaultToleranceReport> report_fault_tolerance(const ClusterState& s
   }
   if (secondary_of(vm) != nullptr) return report_pair(state, id, now);
   if (!active_on(vm) || !should_run(vm)) return FaultToleranceReport{};
-  const auto blocker = view_blocker(state);
-  if (blocker && is_replicable(vm) && vm.fault_tolerance->run->paired) {
-    return FaultToleranceReport{FaultToleranceState::unprotected, "",
-                                notice::unprotected_may_stall(*blocker)};
+  if (auto stall = vm_storage().held_io(state, vm, active_on(vm)->node)) {
+    return FaultToleranceReport{FaultToleranceState::unprotected, "", std::move(stall)};
   }
   const auto next = next_secondary(state, id, plan, now);
   const auto* node = std::get_if<NodeId>(&next);

@@ -58,6 +58,16 @@ void exclude_node(PlacementInput& input, NodeId id, const Notice& reason) {
   if (node != input.nodes.end()) node->excluded = Exclusion{id, ExclusionKind::migration, reason};
 }
 
+// Returns whether a primary on the drained node is about to move to its secondary. That frees half
+// of the secondary's memory, whereas voiding it could leave the primary without a way to move.
+bool awaits_handover(const ClusterState& state, NodeId drained) {
+  return std::ranges::any_of(state.vms.in(VmSet::fault_tolerant), [&](const auto& one) {
+    const Secondary* secondary = secondary_of(one.second);
+    return secondary != nullptr && secondary->primary.node == drained &&
+           one.second.fault_tolerance->failures < kDrainAttempts;
+  });
+}
+
 // The working data for the secondaries of one plan. Its starts and drains have precedence over
 // them.
 class SecondaryPlacer {
@@ -79,7 +89,9 @@ class SecondaryPlacer {
     for (const Relocation& move : plan.relocations) {
       if (move.cause != Cause::maintenance || is_replicable(state.vms.at(move.vm))) continue;
       const auto* none = std::get_if<NoCandidate>(&move.result);
-      add(move, purpose_of_move(move.cause, move.live), none == nullptr || !none->reason);
+      const bool lacks_room = none == nullptr || !none->reason;
+      add(move, purpose_of_move(move.cause, move.live),
+          lacks_room && !awaits_handover(state, move.from.node));
     }
     for (const StartDemand& demand : without_room) claim_room(demand);
   }

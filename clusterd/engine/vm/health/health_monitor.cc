@@ -7,6 +7,7 @@
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/health/probe_exclusions.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/health.h"
 
 namespace clusterd {
@@ -23,6 +24,16 @@ std::optional<HealthPolicy> default_policy_of(const ClusterState& state,
   if (vm.held == nullptr || !vm.held->had_agent) return std::nullopt;
   if (vm_declaration(state, *vm.state) == nullptr) return std::nullopt;
   return default_policy(health_settings(state, *vm.state));
+}
+
+// A guest whose I/O is held cannot pass its checks. If those failures counted, it would be
+// restarted at the moment when it can continue. Dropping new results is not enough, because a
+// primary stalls before its node learns that the secondary has failed.
+void discard_failures(GuestWatch& watch, const VmId& vm) {
+  for (const auto& [name, check] : watch.checks) {
+    if (check.failures == 0) continue;
+    record_check(watch, {vm, watch.number, name, CheckOutcome::unknown, "its I/O was held"});
+  }
 }
 
 }  // namespace
@@ -268,6 +279,10 @@ void HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& w
       context.now() - watch.healthy_since >= kRepairCooldown) {
     watch.repair = RepairAttempt::untried;
   }
+  const ClusterState& state = context.state();
+  if (vm_storage().held_io(state, state.vms.at(id), context.self().node)) {
+    discard_failures(watch, id);
+  }
   HealthEvaluation evaluation = evaluate_health(watch, context.now());
   timers_.erase({watch.next_evaluation, id});
   if (evaluation.next) timers_.emplace(watch.next_evaluation = *evaluation.next, id);
@@ -283,7 +298,7 @@ void HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& w
   }
   const bool needs_repair = status.health == Health::unhealthy && !watch.policy.repair.empty();
   if (needs_repair) due_.add(id);
-  if (needs_repair && context.may_act() && context.state().is_armed()) {
+  if (needs_repair && context.may_act() && state.is_armed()) {
     if (watch.repair == RepairAttempt::untried) {
       watch.repair = RepairAttempt::running;
       context.log(notice::repair_command_started(watch.name, status.reason));

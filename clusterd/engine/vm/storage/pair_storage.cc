@@ -61,8 +61,12 @@ class PairStorage final : public VmStorage {
     const Secondary* secondary = secondary_of(vm);
     return !is_replicable(vm) || (secondary != nullptr && secondary->host.node == node);
   }
-  std::optional<Notice> held_io(const ClusterState&, const VmState&, NodeId) const override {
-    return std::nullopt;
+  // A primary whose secondary has failed is disconnected only in a committed view (F2).
+  std::optional<Notice> held_io(const ClusterState& state, const VmState& vm,
+                                NodeId) const override {
+    if (!is_replicable(vm) || !vm.fault_tolerance->run->paired) return std::nullopt;
+    const auto blocker = view_blocker(state);
+    return blocker ? std::optional(notice::unprotected_may_stall(*blocker)) : std::nullopt;
   }
   std::optional<Notice> pending_growth(const ClusterState&, const std::string&,
                                        NodeId) const override {
