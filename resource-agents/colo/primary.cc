@@ -29,6 +29,8 @@ constexpr Duration kCheckpointStall{5000};
 // From the beginning of one checkpoint to that of the next. A client waits about this long.
 constexpr Duration kMinCheckpointDelay{100};
 constexpr Duration kMaxCheckpointDelay{2000};
+// Of one flow. QEMU drops the rest. Its default of 1024 is 500 a second at the longest delay.
+constexpr int kHeldPackets = 8192;
 constexpr std::uint64_t kUnlimitedBandwidth = std::uint64_t{1} << 40;  // bytes per second
 
 // Reports the progress of the first copy, and throws if there is none.
@@ -156,6 +158,7 @@ void hold_output(PairQemu& qemu, const std::string& netdev) {
                           {"secondary_in", "pair-unused"},
                           {"outdev", "pair-released-end"},
                           {"iothread", "pair-thread"},
+                          {"max_queue_size", kHeldPackets},
                           {"vnet_hdr_support", true}});
   const auto redirect = [&](const char* id, const char* direction, const char* device) {
     qemu.run("object-add", {{"qom-type", "filter-redirector"},

@@ -184,8 +184,9 @@ void resume_through_libvirt(PairQemu& qemu, libvirt::Session& session) {
     if (session.call("virDomainResume", [&] { return virDomainResume(domain.get()); }) == 0) {
       return true;
     }
-    // libvirt rejects the call until it has received the event of the pause.
-    if (libvirt::last_error_code() == VIR_ERR_OPERATION_INVALID) return false;
+    // libvirt rejects the call until it has received the event of the pause, and while it is busy.
+    const int error = libvirt::last_error_code();
+    if (error == VIR_ERR_OPERATION_INVALID || error == VIR_ERR_OPERATION_TIMEOUT) return false;
     throw Failure{rejected, libvirt::last_error("cannot resume the guest").message};
   });
 }

@@ -116,7 +116,7 @@ Status end_primary(Session& session, const OperationContext& context,
 }
 
 // Returns the error, or an empty string. A secondary that cannot take over is destroyed. If only
-// libvirt fails, it still counts as incoming, and the next attempt completes the takeover.
+// recording the takeover fails, it still counts as incoming, and the next attempt completes that.
 std::string take_over(Session& session, PairDriver& pairs, virDomainPtr domain,
                       const std::string& xml) {
   auto metadata = domain::read_pair_metadata(xml);
