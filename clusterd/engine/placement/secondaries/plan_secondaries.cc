@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/fault_tolerance/declaration_checks.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -224,7 +225,8 @@ std::optional<Notice> secondary_blocker(const ClusterState& state, const VmId& i
   }
   if (vm.live.task) return notice::unprotected_changes_pending();
   if (!should_run(vm) || vm.operation || vm.restart_requested || vm.holders.size() != 1 ||
-      is_migrating_out(vm) || vm.holders.begin()->second.state != DomainState::running) {
+      is_migrating_out(vm) || vm.holders.begin()->second.state != DomainState::running ||
+      is_qemu_hung(state, id)) {
     return notice::unprotected_vm_busy();
   }
   const NodeBoot& primary = vm.holders.begin()->first;
