@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/mirrors.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/mirrors.h"
@@ -59,10 +60,7 @@ std::vector<std::string> mirrors_of_plan(const ClusterState& state, const PlanSt
   return names;
 }
 
-}  // namespace
-
-bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan) {
-  const std::vector<std::string> names = mirrors_of_plan(state, plan);
+bool has_common_node(const ClusterState& state, const std::vector<std::string>& names) {
   std::map<std::string, std::size_t> copies;
   for (const std::string& name : names) {
     for (const std::string& node : state.config.mirrors.at(name).nodes) {
@@ -70,6 +68,23 @@ bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan)
     }
   }
   return names.empty();
+}
+
+}  // namespace
+
+bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan) {
+  return has_common_node(state, mirrors_of_plan(state, plan));
+}
+
+bool has_node_with_declared_mirrors(const ClusterState& state, const PlanState& plan) {
+  std::vector<std::string> names;
+  for (const auto& [vm, member] : plan.vms) {
+    const auto declared = state.config.vms.find(name_of(vm));
+    if (declared == state.config.vms.end()) continue;
+    const auto own = mirrors_of(state.config, declared->second.domain.devices);
+    names.insert(names.end(), own.begin(), own.end());
+  }
+  return has_common_node(state, names);
 }
 
 bool draws_mirrors(std::uint64_t seed) {

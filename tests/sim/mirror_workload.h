@@ -18,6 +18,8 @@ struct DrbdEnd;
 void draw_mirrors(SimOptions& sim);
 // Returns whether one node has a copy of every mirror of the plan's VMs, or they have no mirror.
 [[nodiscard]] bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan);
+// The same for the mirrors in their declarations, which a recovered VM may not use yet.
+[[nodiscard]] bool has_node_with_declared_mirrors(const ClusterState& state, const PlanState& plan);
 // Sends a `clusterctl mirror` command for the copy on `node`, and informs the checker.
 ClientId command_mirror(SimCluster& cluster, NodeId via, MirrorCommandKind kind,
                         const std::string& mirror, NodeId node = {});

@@ -46,7 +46,7 @@ bool has_diverged_disks(const PlanState& plan) {
 bool is_rightly_rejected(const SimCluster& home, const PlanState& plan, const ControlReply& reply) {
   if (reply.code == ReplyCode::done || reply.notices.empty()) return false;
   const SimNode* best = home.authority();
-  if (best != nullptr && !has_node_with_all_mirrors(best->state(), plan) &&
+  if (best != nullptr && !has_node_with_declared_mirrors(best->state(), plan) &&
       reply.notices.front().contains(notice::plan_mirrors_without_common_node)) {
     return true;
   }
