@@ -362,6 +362,27 @@ TEST_CASE("load: the state of a newer clusterd is not used and is marked as too 
         notice::stored_state_too_new(std::to_string(kFeatureLevel), kFeatureLevel - 1));
 }
 
+TEST_CASE("load: a log that rises above the daemon's feature level is marked as too new") {
+  const std::uint32_t old_level = GENERATE(range(std::uint32_t{1}, kFeatureLevel));
+  DriverBench bench;
+  bench.start(old_level);
+  bench.initialize();
+  REQUIRE(bench.state().feature_level == old_level);
+  bench.start();
+  bench.view();
+  bench.settle();
+  REQUIRE(bench.state().feature_level == kFeatureLevel);
+  // The snapshot must not reveal the new level.
+  REQUIRE(
+      std::holds_alternative<ClusterState>(decode_state(bench.store.content.snapshot, old_level)));
+
+  const auto loaded = load(bench.store, bench.hypervisor, ClusterTime{1}, old_level);
+  REQUIRE(loaded.ok());
+  CHECK(loaded.value().too_new);
+  CHECK(loaded.value().problem ==
+        notice::stored_state_too_new(std::to_string(kFeatureLevel), old_level));
+}
+
 TEST_CASE("driver: no event is lost when other threads post concurrently") {
   constexpr std::size_t kEach = 2000;
   DriverBench bench;

@@ -115,9 +115,10 @@ class DriverBench {
 
   DriverBench() { start(); }
 
-  // Starts a new daemon from the contents of the store, as after a crash.
-  void start() {
-    auto loaded = load(store, hypervisor, ClusterTime{1767225600000});
+  // Starts a new daemon from the contents of the store, as after a crash. It supports the feature
+  // levels up to `level`.
+  void start(std::uint32_t level = kFeatureLevel) {
+    auto loaded = load(store, hypervisor, ClusterTime{1767225600000}, level);
     CLUSTERD_ASSERT(loaded.ok());
     problem = loaded.value().problem;
     condition = loaded.value().start.condition;
@@ -135,7 +136,7 @@ class DriverBench {
     exit_reason.clear();
     group.sent.clear();
     const NodeIdentity identity{NodeId(1), MachineId{numbered_uuid(4, 1)},
-                                BootId{numbered_uuid(2, 1)}, Incarnation(++runs)};
+                                BootId{numbered_uuid(2, 1)}, Incarnation(++runs), level};
     driver = std::make_unique<Driver>(
         identity, std::move(loaded).value(),
         DriverPorts{group, store, hypervisor, fencer, control, prober, recorder}, std::move(calls),
