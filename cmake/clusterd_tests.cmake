@@ -107,7 +107,7 @@ function(clusterd_ctl_tests)
     ctl.setup_host PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
-# The benchmarks are built only on request. tests/bench/README.md describes them.
+# The benchmarks are built only on request. docs/reference/benchmarks.md describes them.
 clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine notices)
 clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
 clusterd_program(simulated_satellites tests/bench/simulated_satellites.cc ALONE

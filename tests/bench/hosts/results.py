@@ -92,15 +92,11 @@ def table(results):
                        _seconds(limit(name, results)), "yes" if result["outage"] is None else "no",
                        _seconds(result["health_ok"]), str(len(result["lost"])),
                        *_alarm_cells(result.get("alarms"))]
-        outcome = NOT_RUN
-        if result:
-            missed = misses(name, results)
-            outcome = f"**missed**: {'; '.join(missed)}" if missed else "met"
-        yield [f"`{name}`", row.title, *figures, outcome, result.get("date", "")]
+        yield [f"`{name}`", row.title, *figures, _outcome(name, results), result.get("date", "")]
 
 
 def comparison(results):
-    """Returns {first cell: the following cells} for the comparison in failure-model.md."""
+    """Returns {first cell: the following cells} for the headline figures in README.md."""
     def cell(name, key="outage"):
         result = results.get(name, {})
         if key not in result:
@@ -108,6 +104,14 @@ def comparison(results):
         return "Needs an operator" if result[key] is None else f"{result[key]:.0f} s"
     return {"Outage after a host crashes": [cell("crash"), cell("crash", "pacemaker")],
             "Outage after its power cords are pulled": [cell("cords")]}
+
+
+def _outcome(name: str, results: dict) -> str:
+    if not results.get(name):
+        return NOT_RUN
+    if missed := misses(name, results):
+        return f"**missed**: {'; '.join(missed)}"
+    return "met" if results[name].get("alarms") else "partly checked"
 
 
 def _alarm_cells(alarms):

@@ -8,7 +8,7 @@ from peers.measure import run
 
 LOST = "n1"
 LIMIT = 60.0
-# These strings are part of the seeds. Changing them changes the counts in ../README.md.
+# These strings are part of the seeds. The counts in docs/reference/benchmarks.md depend on them.
 SEED_LABELS = {False: "memory alone", True: "with pairs kept apart"}
 KINDS = {"memory only": False, "with anti-affinity": True}
 RESERVE = "any single node failure is tolerated"
