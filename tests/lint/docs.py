@@ -1,13 +1,15 @@
 #!/usr/bin/python3
 """Builds the documentation site, which checks every link, every anchor and the navigation. Also
-checks that the pages and the decisions that any file names exist, and that the links of the
+checks that the pages, sections and rules that any file names exist, and that the links of the
 installed pages resolve. The tutorials and the examples must need neither XML nor virsh. The page
-of known limitations must link to every section "Limitations" and "Known defects".
+of known limitations must link to every section "Limitations" and "Known defects", and the index of
+the design pages must give the page of every rule. No file may cite a numbered decision.
 
   docs.py             prints each problem; exits with 1 if there is any
   docs.py --selftest  checks that each kind of problem is detected
 """
 
+import collections
 import pathlib
 import re
 import subprocess
@@ -17,8 +19,15 @@ import tempfile
 sys.dont_write_bytecode = True
 from layers import REPOSITORY, files_of  # noqa: E402
 
-PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference)/[a-z./\d-]+\.md")
-DECISIONS = re.compile(r"ecisions?[\s/#]+(0\d{3}(?:(?:,|\sand)\s0\d{3})*)")
+PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference|design)/[a-z./\d-]+\.md")
+SECTION = re.compile(r"\b(docs/design/[a-z-]+\.md)#([\w-]+)")
+DECISION = re.compile(r"ecisions?[\s/#]+(?:[a-z-]+\.md#)?(0\d{3})")
+RULE = r"[SLRJDVMFP][1-9]\d?"
+# A string that begins like a rule is data, such as the header of an image, except in a mutant.
+CITED_RULE = re.compile(rf'(?:(?<![\w"])|(?<=rule = "))({RULE})\b')
+DEFINED_RULE = re.compile(rf"^(?:#+ |\| )({RULE})(?::| \|)", re.M)
+DESIGN_INDEX = "docs/design/README.md"
+NOT_PROSE = ("tests/formats/", "tests/fuzz/corpus/")
 LINK = re.compile(r"\]\(([^#:)]+)[#)]")
 CODE = re.compile(r"(`+).*?\1", re.S)
 BEGINNERS = ("README.md", "docs/tutorial/", "etc/examples/")
@@ -26,7 +35,6 @@ LIBVIRT = re.compile(r"\bxml\b|\bvirsh\b|\bdomain:|<domain\b", re.I)
 ADOPTION = re.compile(r"^#+ Adopt .*?(?=^#+ |\Z)", re.M | re.S)
 # A reader only runs this program, which queries libvirt.
 PROGRAM = "etc/examples/migration-certificates"
-NUMBER = re.compile(r"\d{4}")
 LIMITATIONS = "docs/explanation/limitations.md"
 CAVEATS = re.compile(r"^#+ (Limitations|Known defects)$", re.M)
 
@@ -42,6 +50,42 @@ def unlisted_caveats(root):
                 yield f'{LIMITATIONS} has no link to "{heading}" in {page.relative_to(root)}'
 
 
+def defined_rules(root):
+    """Returns (rule, name of its page) for each heading or table row that defines a rule."""
+    return [(rule, page.name) for page in sorted(root.glob("docs/design/*.md"))
+            for rule in DEFINED_RULE.findall(page.read_text("utf-8"))]
+
+
+def index_problems(root, defined):
+    """Yields a problem for each rule that is defined twice, or that DESIGN_INDEX misplaces."""
+    rows = re.findall(r"^\| \[.*?\]\((.*?)\) \|.*\|(.*)\|$",
+                      (root / DESIGN_INDEX).read_text("utf-8"), re.M)
+    listed = {(f"{letter}{number}", page) for page, cell in rows
+              for letter, first, last in re.findall(r"([A-Z])(\d+)(?: to \1(\d+))?", cell)
+              for number in range(int(first), int(last or first) + 1)}
+    for rule, page in sorted(listed ^ set(defined)):
+        yield f"{DESIGN_INDEX} and {page} disagree on whether that page has rule {rule}"
+    for rule, count in collections.Counter(rule for rule, _ in defined).items():
+        if count > 1:
+            yield f"docs/design defines rule {rule} {count} times"
+
+
+def anchors(page):
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+            for heading in re.findall(r"^#+ (.*)", page.read_text("utf-8"), re.M)}
+
+
+def citation_problems(root, path, text, rules):
+    """Yields the problems of the citations in `text`, which is the content of `path`."""
+    for number in DECISION.findall(text):
+        yield f"{path} cites decision {number}; cite a rule or a page of docs/design instead"
+    for rule in sorted(set(CITED_RULE.findall(text)) - rules):
+        yield f"{path} cites rule {rule}, which no page of docs/design defines"
+    for page, anchor in SECTION.findall(text):
+        if (root / page).is_file() and anchor not in anchors(root / page):
+            yield f"{path} names {page}#{anchor}, which is no heading"
+
+
 def problems(root, paths):
     """Yields the problems of the site in `root`, and of the references in the files `paths`."""
     with tempfile.TemporaryDirectory() as site:
@@ -50,9 +94,9 @@ def problems(root, paths):
     if build.returncode != 0:
         yield build.stderr + build.stdout
     yield from unlisted_caveats(root)
-    recorded = {number for page in root.glob("docs/decisions/*.md")
-                for heading in re.findall(r"^#+ [\d, ]+", page.read_text("utf-8"), re.M)
-                for number in NUMBER.findall(heading)}
+    defined = defined_rules(root)
+    yield from index_problems(root, defined)
+    rules = {rule for rule, _ in defined}
     for path in paths:
         text = (root / path).read_text("utf-8", "replace")
         for page in PAGE.findall(text) if ".md" in text else ():
@@ -61,9 +105,8 @@ def problems(root, paths):
         if path.startswith(BEGINNERS) and path != PROGRAM:
             for word in LIBVIRT.findall(f"{path}\n{ADOPTION.sub('', text)}"):
                 yield f'{path} has "{word}" outside a section "Adopt ..."; use the hardware keys'
-        for number in NUMBER.findall(" ".join(DECISIONS.findall(text))):
-            if number not in recorded:
-                yield f"{path} cites decision {number}, which has no heading in docs/decisions"
+        if not path.startswith(NOT_PROSE) and "\0" not in text:
+            yield from citation_problems(root, path, text, rules)
 
 
 def installed_problems():
@@ -80,7 +123,11 @@ def selftest():
     valid = {name: pathlib.Path(REPOSITORY, name).read_text("utf-8")
              for name in ("mkdocs.yml", "packaging/docs_site.py")}
     valid["docs/README.md"] = ("# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
-                               "- [A](a.md)\n- [Limits](explanation/limitations.md)\n")
+                               "- [A](a.md)\n- [Limits](explanation/limitations.md)\n"
+                               "- [Design](design/README.md)\n")
+    valid[DESIGN_INDEX] = "# Design\n| [Log](log.md) | The log | R1 to R2, S1 |\n"
+    valid["docs/design/log.md"] = "# Log\n## R1: A\n## R2: B\n## Recordings\n| S1 | C |\n"
+    valid["b.cc"] = '// R2, S1 and docs/design/log.md#recordings\nauto magic = "P6";\n'
     valid["docs/a.md"] = "# A\n## Limitations\n"
     valid[LIMITATIONS] = "# Limits\n[A](../a.md#limitations)\n"
     valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n## Adopt it\nvirsh\n"
@@ -88,9 +135,12 @@ def selftest():
     broken = {"README.md": "# A `b_c`\n[a](gone.md) [b](#lost) ![c](gone.png) <img src=x>\n",
               "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md",
               "etc/examples/a.xml": "# Adopt it\n# Start it\nvirsh",
-              "docs/a.md": "# A\n## Limitations\n## Known defects\n"}
+              "docs/a.md": "# A\n## Limitations\n## Known defects\n",
+              "b.cc": "// R" + "98, docs/design/log.md#" + "moved (decision\n// " + "0998)",
+              "a.toml": 'rule = "R' + '97"', "docs/design/vms.md": "# VMs\n## R1: D\n"}
     faults = ("gone.md", "#lost", "gone.png", "<img", "orphan.md", "0999", "old.md", '"xml"',
-              '"virsh"', '"Known defects"')
+              '"virsh"', '"Known defects"', "R98", "R97", "#moved", "0998", "vms.md disagree",
+              "R1 2 times")
     for files, expected in ((valid, ()), (valid | broken, faults)):
         with tempfile.TemporaryDirectory() as folder:
             root = pathlib.Path(folder)
