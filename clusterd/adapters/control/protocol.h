@@ -1,4 +1,5 @@
-// The protocol between clusterctl and the daemon, on a Unix stream socket (decision 0027).
+// The protocol between clusterctl and the daemon, on a Unix stream socket
+// (docs/design/interfaces.md#the-control-socket).
 //
 // A message is a header {magic, version, length} and `length` bytes: the canonical encoding of a
 // ControlRequest or a ControlReply. A connection carries one request:
@@ -29,7 +30,7 @@ inline constexpr const char* kPublicSocket = "/control.sock";
 inline constexpr const char* kAdminSocket = "/control-admin.sock";
 
 inline constexpr std::uint32_t kMagic = 0x31444c43;  // "CLD1" on the wire
-inline constexpr std::uint32_t kVersion = 3;
+inline constexpr std::uint32_t kVersion = 4;
 inline constexpr std::size_t kHeaderSize = 12;
 // The largest message body in bytes: the largest configuration and the fields around it.
 inline constexpr std::size_t kMaxBody = limits::kDeclarations + 1024 * 1024;

@@ -26,7 +26,7 @@ TIMEOUT = 20.0
 
 # See clusterd/adapters/control/protocol.h, and ControlRequest in clusterd/model/api/control.h.
 HEADER = struct.Struct("<4sII")
-MAGIC, VERSION = b"CLD1", 3
+MAGIC, VERSION = b"CLD1", 4
 REJECTED = 1
 REQUESTS = {
     "status": b"\x00\x00",
