@@ -63,6 +63,12 @@ function(clusterd_unit_tests)
   add_test(NAME integration.replica_storage
     COMMAND ${run_file} "[#replica_storage]")
   set_tests_properties(integration.replica_storage PROPERTIES LABELS full TIMEOUT 300)
+  # This test needs root for a mount namespace.
+  target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/released_replicas.cc)
+  if("lab" IN_LIST CLUSTERD_TESTS)
+    add_test(NAME integration.released_replicas COMMAND ${run_file} "[#released_replicas]")
+    set_tests_properties(integration.released_replicas PROPERTIES LABELS lab TIMEOUT 300)
+  endif()
   # This test needs ipmi_sim and the fence agents from tests/lab/packages.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/fence_ipmi.cc)
   add_test(NAME integration.fence_ipmi
@@ -149,6 +155,18 @@ function(clusterd_lint_tests)
       WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
     set_tests_properties(lint.${name} lint.${name}_selftest PROPERTIES LABELS lint TIMEOUT 120)
   endforeach()
+  # clang-tidy needs about 20 s for each file, so only a shard gives it all new files.
+  set(standard ${CMAKE_SOURCE_DIR}/tests/lint/standard.py)
+  add_test(NAME lint.standard COMMAND ${standard} --skip=clang_tidy --jobs=1)
+  add_test(NAME lint.standard_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/lint/standard_selftest.py)
+  add_test(NAME lint.clang_tidy_recent COMMAND ${standard} --only=clang_tidy --recent=8 --jobs=1)
+  add_test(NAME lint.clang_tidy_all COMMAND ${standard} --only=clang_tidy)
+  set_tests_properties(lint.standard lint.standard_selftest
+    PROPERTIES LABELS lint TIMEOUT 300 SKIP_RETURN_CODE 77)
+  set_tests_properties(lint.clang_tidy_recent
+    PROPERTIES LABELS tidy TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77)
+  set_tests_properties(lint.clang_tidy_all
+    PROPERTIES LABELS full RUN_SERIAL ON TIMEOUT 5400 SKIP_RETURN_CODE 77)
   # Alert rules, metrics, runbooks and dashboards.
   add_test(NAME lint.alerts COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py)
   add_test(NAME lint.alerts_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py --selftest)
