@@ -91,8 +91,10 @@ def tsc(root, path):
     output = _findings(root, NODE_PROGRAMS / "tsc", "--allowJs", "--checkJs", "--noEmit",
                        "--strict", "--target", "es2022", "--module", "preserve", "--skipLibCheck",
                        "--pretty", "false", path, *others)
-    findings = re.split(r"^(?=\S)", output, flags=re.MULTILINE)  # further lines are indented
-    return "".join(finding for finding in findings if finding.partition("(")[0] not in others)
+    errors = re.findall(r"^.*error TS\d+:.*\n(?: .*\n)*", output, flags=re.MULTILINE)
+    if not errors:
+        return output  # empty, unless tsc itself has failed
+    return "".join(error for error in errors if error.partition("(")[0] not in others)
 
 
 LINTERS = {"c++": [clang_format, clang_tidy], "shell": [shellcheck], "python": [flake8, mypy],
