@@ -164,7 +164,7 @@ function(clusterd_lint_tests)
   set_tests_properties(lint.standard lint.standard_selftest
     PROPERTIES LABELS lint TIMEOUT 300 SKIP_RETURN_CODE 77)
   set_tests_properties(lint.clang_tidy_recent
-    PROPERTIES LABELS tidy TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77)
+    PROPERTIES LABELS clang-tidy TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77)
   set_tests_properties(lint.clang_tidy_all
     PROPERTIES LABELS full RUN_SERIAL ON TIMEOUT 5400 SKIP_RETURN_CODE 77)
   # Alert rules, metrics, runbooks and dashboards.
@@ -202,7 +202,7 @@ function(clusterd_packaging_tests)
   endforeach()
 endfunction()
 
-# Registers one file of tests/lab/scenarios. docs/development/lab.md describes the comments
+# Registers one file of tests/lab/scenarios. docs/development/testing.md describes the comments
 # `# ctest:` and `# capability:` among its first ten lines.
 function(clusterd_lab_scenario file)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file})
