@@ -20,6 +20,7 @@ DEADLINE = 120.0
 MEMORY = "256MiB"  # of the BusyBox guest, whose kernel is unpacked there
 DISK_MIB = 32
 SECTOR = 512
+RECOVERY = os.path.join(os.path.dirname(image.GUEST_INIT), "guest_recovery.sh")
 SEED_MODULES = ["virtio_scsi", "sd_mod", "isofs"]
 # Mounts the cloud-init disk of the BusyBox guest at /seed.
 MOUNT_SEED = ("mkdir /seed; for module in $(cat /modules/seed); do insmod $module; done;"
@@ -29,11 +30,11 @@ BOOT_SECTOR = bytes.fromhex(
     "31c0 8ec0 bb007c b80103 b90200 ba8000 cd13 fa f4").ljust(510, b"\0") + b"\x55\xaa"
 
 
-def busybox_disk(with_address=False, write_server=False):
+def busybox_disk(with_address=False, write_server=False, recovery=False):
     """Returns the path of a cached raw image of DISK_MIB that boots the BusyBox guest. The guest
     does not write to its disks by itself. With `with_address`, it configures the `address` of eth0
     from its cloud-init disk, which it must have. With `write_server`, it then starts
-    tests/lab/write_server.c."""
+    tests/lab/write_server.c. With `recovery`, it begins with tests/lab/guest_recovery.sh."""
     guest, version = image.guest_image(), image.newest_kernel()
     # The room for hot-plugged memory would make the kernel reserve 64 MiB of bounce buffers.
     settings = ("DEFAULT guest\nLABEL guest\nLINUX vmlinuz\nINITRD guest.img,seed.img\n"
@@ -43,6 +44,10 @@ def busybox_disk(with_address=False, write_server=False):
     if write_server:
         settings = settings.replace("seed.img", "seed.img,server.img")
         files["server.img"] = image.write_server_archive()
+    if recovery:
+        settings = settings.replace("seed.img", "seed.img,recovery.img")
+        settings = settings.replace("APPEND", f"APPEND rdinit=/{os.path.basename(RECOVERY)}")
+        files["recovery.img"] = _recovery_archive()
 
     def build(folder):
         disk = f"{folder}/disk.raw"
@@ -54,7 +59,15 @@ def busybox_disk(with_address=False, write_server=False):
                 run(["mcopy", "-i", disk, path, f"::{name}"])
             run(["mcopy", "-i", disk, f"{work}/seed.img", f"{work}/syslinux.cfg", "::"])
         run(["syslinux", "--install", disk])
-    return image.cached("syslinux", [__file__, *files.values()], build, settings) + "/disk.raw"
+    kind = "recovering" if recovery else "syslinux"  # the cache keeps only three of each kind
+    return image.cached(kind, [__file__, *files.values()], build, settings) + "/disk.raw"
+
+
+def _recovery_archive():
+    def build(folder):
+        run(["cpio", "-o", "-H", "newc", "-D", os.path.dirname(RECOVERY), "-O", f"{folder}/cpio"],
+            stdin_text=os.path.basename(RECOVERY))
+    return image.cached("recovery-archive", [RECOVERY], build) + "/cpio"
 
 
 def write_sector_image(path, mebibytes=4):
