@@ -129,7 +129,9 @@ def writable_script(scenario, files):
 
     scenario.step("the repaired script runs, and no reply to a local user contains its argument")
     node.run(["chmod", "755", SCRIPT])
-    wait_until(lambda: vms(cluster, "n1")["vm1"]["health"] == "unhealthy", 30.0, "the probe fails")
+    # The guest uses its disk, so it is not `unhealthy`.
+    wait_until(lambda: vms(cluster, "n1")["vm1"]["health"] == "boot_overdue", 30.0,
+               "the probe fails")
     expect(not problems(cluster, "programs"), "doctor reports no untrusted program")
     # The directory of the lab's binaries may be closed to other users.
     node.run(["sh", "-c", 'install -m 755 "$(command -v clusterctl)" /run/clusterctl'])

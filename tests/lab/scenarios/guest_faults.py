@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """Uncommon guest faults: a watchdog reset, a boot that never ends, and a flooding guest agent.
 
-The guest that was reset gets time to boot. The guest that never boots is restarted once and then
-marked as failed. The flooding agent affects no other VM and no daemon. No VM may run twice.
+The guest that was reset gets time to boot. The guest that never boots is restarted once, and then
+keeps running with an alarm. The flooding agent affects no other VM and no daemon. No VM may run
+twice.
 """
 
 import os
@@ -12,10 +13,11 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab.guest_exec import in_guest  # noqa: E402
-from clusterlab.notices import find, select  # noqa: E402
+from clusterlab.guest_faults import qemu_of  # noqa: E402
+from clusterlab.notices import find, has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    events, last_event, vms, wait_agents, wait_online, wait_vms)
+    events, last_event, status, vms, wait_agents, wait_online, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n1", "vm3": "n2", "vm4": "n2"}
@@ -64,24 +66,29 @@ def body(scenario):
         wait_vms(cluster, "n1", others)
         wait_agents(cluster, others)
         boot_never_ends(scenario, cluster)
+        stuck = qemu_of(cluster, "vm2")
         watchdog_fires(scenario, cluster)
         agent_floods(scenario, cluster)
+        expect(qemu_of(cluster, "vm2") == stuck, "vm2 was not restarted again")
     scenario.require_no_duplicates(witness)
 
 
 def boot_never_ends(scenario, cluster):
-    scenario.step("vm2 never finishes booting: it is restarted once, and then fails")
-    wait_until(lambda: vms(cluster, "n1")["vm2"]["state"] == "failed", DEADLINE, "vm2 has failed")
+    scenario.step("vm2 never finishes booting: it is restarted once, and then keeps running")
+
+    def is_left_running():
+        alarm = find(status(cluster, "n1")["alarms"], "alarm_vm_boot_overdue", vm="vm2")
+        return has(alarm, "boot_restarts_exhausted")
+    wait_until(is_left_running, DEADLINE, "vm2 has reached its restart limit")
     history = [event for event in events(cluster, "n1") if event["vm"] == "vm2"]
     for event in history:
         scenario.step(f"    {event['at']} {event['message']}")
     starts = [event["at_ms"] for event in history if event["kind"] == "vm_starting"]
     detections = [event["at_ms"] for event in history if event["kind"] == "vm_unhealthy"]
-    expect(len(starts) == len(detections) == 2,
-           f"vm2 started twice and was unhealthy twice: {starts}, {detections}")
-    for start, detection in zip(starts, detections):
-        scenario.measured("unhealthy after", (detection - start) / 1000)
-        expect(detection - start >= GRACE * 1000, "boot_grace was honoured")
+    expect((len(starts), len(detections)) == (2, 1),
+           f"vm2 started twice and was unhealthy once: {starts}, {detections}")
+    scenario.measured("unhealthy after", (detections[0] - starts[0]) / 1000)
+    expect(detections[0] - starts[0] >= GRACE * 1000, "boot_grace was honoured")
 
 
 def watchdog_fires(scenario, cluster):
