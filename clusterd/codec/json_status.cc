@@ -194,6 +194,10 @@ class StatusReader {
     node.role = object.choice<NodeRole>("role").value_or(NodeRole::worker);
     node.declared = object.boolean("declared", true);
     if (const auto capacity = object.object("capacity")) node.capacity = capacity->resources();
+    if (const auto margin = object.object("margin")) {
+      node.margin = {margin->number("host", limits::kMemory),
+                     margin->number("per_vm", limits::kMemory)};
+    }
     node.fenceable = object.boolean("fenceable", true);
     if (const auto watchdog = object.object("watchdog")) {
       node.watchdog = WatchdogReport{.trusted = watchdog->boolean("trusted", false)};

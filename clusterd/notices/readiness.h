@@ -33,6 +33,11 @@ CLUSTERD_NOTICE(need_different_storage, (name, vm),
                 "domain XML");
 CLUSTERD_NOTICE(need_not_checked, (), "the node has not checked the resources of the VM yet");
 
+// The checks on which the reserve still depends.
+CLUSTERD_NOTICE(checking_vm, (vm, node), "checking whether {node} can start {vm}");
+CLUSTERD_NOTICE(checking_fence_device, (device, node),
+                "checking the fence device {device} of {node}");
+
 // Why a start, a restore or a replica is blocked.
 CLUSTERD_NOTICE(disk_has_alias, (disk, other, node),
                 "on {node}, {disk} or one of its backing files is also a disk or a backing file of "

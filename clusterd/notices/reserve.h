@@ -13,6 +13,9 @@ CLUSTERD_NOTICE(reserve_node_contested, (),
                 "the node can run the VM, but not together with the other VMs that would be "
                 "restarted");
 CLUSTERD_NOTICE(reserve_undecided, (), "the search for a failover plan reached its work limit");
+CLUSTERD_NOTICE(reserve_keeps_margin, (per_vm, host),
+                "each VM counts with {per_vm} for QEMU{host:?, and a node keeps up to % for itself "
+                "unless it has host_reserved}");
 CLUSTERD_NOTICE(remedy_add_memory, (memory, node), "add {memory} of memory to {node}");
 CLUSTERD_NOTICE(remedy_migrate, (vm, from, to), "migrate {vm} from {from} to {to}");
 CLUSTERD_NOTICE(remedy_allow_node, (vm),

@@ -31,6 +31,7 @@ Tone vm_tone(const Json& vm) {
 
 Tone readiness_tone(const Json& vm) {
   if (vm.at("readiness").is_null()) return Tone::off;
+  if (vm.at("readiness").value("checking", false)) return Tone::busy;
   const Json& best = vm.at("readiness").at("best");
   if (best == yaml_value(Readiness::ready)) {
     return enum_at<VmStatus>(vm, "state") == VmStatus::unknown ? Tone::off : Tone::ok;
@@ -41,6 +42,7 @@ Tone readiness_tone(const Json& vm) {
 Json readiness_view(const Json& vm) {
   const Json& readiness = vm.at("readiness");
   std::string label = readiness.is_null() ? "not checked" : text_at(readiness, "best");
+  if (!readiness.is_null() && readiness.value("checking", false)) label = "checking";
   std::replace(label.begin(), label.end(), '_', ' ');
   return {{"tone", css_class(readiness_tone(vm))},
           {"label", label.empty() ? "no other node" : label}};
@@ -190,8 +192,10 @@ Json fence_device_view(Json device, bool current) {
       joined(device.at("unreachable_from").get<std::vector<std::string>>());
   const bool works = device.at("power") == "on" && device.at("verified") && unreachable.empty();
   const bool failed = device.value("fence_failed", false);
+  const bool checking = device.value("checking", false);
   device["tone"] = css_class(failed     ? Tone::bad
                              : !current ? Tone::off
+                             : checking ? Tone::busy
                              : works    ? Tone::ok
                                         : Tone::warn);
   device["unreachable"] = unreachable;

@@ -20,6 +20,10 @@ void DefinitionQueue::take(CheckResources& request, Instant now) {
     Entry& entry = entries_.try_emplace(key, Entry{need->name, definition->second}).first->second;
     need = request.check.erase(need);
     if (entry.is_abandoned() || (entry.validated && entry.result.cause == CheckCause::none)) {
+      if (request.revalidate.contains(key) && !entry.is_abandoned()) {
+        entry.result.validating = true;
+        if (!std::exchange(entry.queued, true)) queue_.push_back(key);
+      }
       hooks_.report(key, entry.result);
       continue;
     }

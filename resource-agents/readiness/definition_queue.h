@@ -1,9 +1,9 @@
 // DefinitionQueue decides when libvirt validates the XML of each VM, and keeps the results
-// (decision 0126). It reads no clock and starts no thread.
+// (docs/design/devices.md#forecasts). It reads no clock and starts no thread.
 //
 // A validation takes about 40 ms and depends only on the installed software. They therefore run one
 // at a time, and are not repeated periodically. A node's conclusion about a VM must not wait for
-// thousands of them, so a definition counts as accepted until libvirt has rejected it.
+// thousands of them, so a definition passes with ResourceResult::validating until its turn.
 #pragma once
 
 #include <deque>
@@ -43,7 +43,8 @@ class DefinitionQueue {
   explicit DefinitionQueue(Hooks hooks) : hooks_(std::move(hooks)) {}
 
   // Implements ResourceChecker::check() for the needs that have a definition, and removes them from
-  // `request`. A definition that libvirt has accepted is not validated again.
+  // `request`. A definition that libvirt has accepted is validated again only if it is in
+  // `request.revalidate`. It then passes with ResourceResult::validating until its turn.
   void take(CheckResources& request, Instant now);
   // Queues all definitions, because libvirt has restarted or software was `installed`. Only the
   // latter repeats those that libvirt did not survive. Only changed results are reported.
@@ -57,7 +58,7 @@ class DefinitionQueue {
   struct Entry {
     std::string name;
     DomainDefinition definition;
-    ResourceResult result{};
+    ResourceResult result{.validating = true};
     bool validated = false;
     bool queued = false;
     int interruptions = 0;  // since its last result

@@ -22,6 +22,7 @@
 
 #include "clusterd/domain/values.h"
 #include "clusterd/os/descriptor.h"
+#include "resource-agents/readiness/open_vswitch.h"
 #include "resource-agents/readiness/path_checks.h"
 
 namespace clusterd::readiness {
@@ -213,6 +214,30 @@ std::optional<ResourceResult> trace_uplink(const std::string& name, bool is_brid
   return ResourceResult{CheckCause::no_uplink, fmt::format("{}", fmt::join(faults, ", "))};
 }
 
+// Returns whether a port of a bridge, other than that of a guest or a container, leads off the
+// host. Returns nullopt if that depends on what the kernel does not show, such as a tunnel, a patch
+// port or a card that DPDK drives.
+std::optional<bool> has_uplink(const std::string& bridge, const std::string& devices,
+                               const std::string& records) {
+  const bool is_native = ::access((devices + "/" + bridge + "/brif").c_str(), F_OK) == 0;
+  const auto ports = is_native ? uplinks_of(bridge, devices) : open_vswitch_ports(bridge);
+  if (!ports) return std::nullopt;
+  std::optional<bool> found = false;
+  for (const std::string& name : *ports) {
+    const std::string device = devices + "/" + name;
+    if (::access(device.c_str(), F_OK) != 0) {
+      // Open vSwitch keeps the port of a guest that has crashed.
+      if (!is_native && !name.starts_with("vnet")) found.reset();
+    } else if (::access((device + "/tun_flags").c_str(), F_OK) == 0) {
+      continue;  // the tap of a guest
+    } else if (is_permanent_port(name, devices)) {
+      const auto path = trace_uplink(name, false, devices, records, {bridge});
+      if (path && path->cause == CheckCause::none) return true;
+    }
+  }
+  return found;
+}
+
 }  // namespace
 
 ResourceResult check_exists(const std::string& path) {
@@ -227,8 +252,12 @@ ResourceResult check_interface(const Need& need, const std::string& devices,
   if (::if_nametoindex(need.name.c_str()) == 0) {
     return path_failure(errno == ENODEV ? ENOENT : errno);
   }
-  return trace_uplink(need.name, need.kind == NeedKind::bridge, devices, records)
-      .value_or(ResourceResult{});
+  const bool is_bridge = need.kind == NeedKind::bridge;
+  auto result = trace_uplink(need.name, is_bridge, devices, records).value_or(ResourceResult{});
+  if (is_bridge && result.cause == CheckCause::none) {
+    result.uplink = has_uplink(need.name, devices, records);
+  }
+  return result;
 }
 
 ResourceResult check_any_interface(const std::vector<std::string>& names,

@@ -12,8 +12,8 @@ namespace clusterd::readiness {
 
 [[nodiscard]] ResourceResult check_exists(const std::string& path);
 // Checks that a bridge or an interface exists, and that its uplink works. A bridge needs no uplink
-// unless an earlier call has recorded one in the directory `records`. `devices` is the kernel's
-// directory of interfaces.
+// unless an earlier call has recorded one in the directory `records`, but the result shows whether
+// it has one. `devices` is the kernel's directory of interfaces.
 [[nodiscard]] ResourceResult check_interface(const Need& need,
                                              const std::string& devices = "/sys/class/net",
                                              const std::string& records = "/run/clusterd-uplinks");

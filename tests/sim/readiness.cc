@@ -31,7 +31,7 @@ Readiness true_readiness(const SimEnv& env, NodeId node, const Needs& needs) {
       worst = std::max(worst, Readiness::unknown);
       continue;
     }
-    if (!fault) continue;
+    if (!fault || fault == SimNeedFault::isolated || fault == SimNeedFault::slow) continue;
     worst = std::max(worst, fault == SimNeedFault::hung   ? Readiness::unknown
                             : fault == SimNeedFault::copy ? Readiness::different_storage
                                                           : Readiness::failed);
@@ -122,6 +122,8 @@ ResourceResult SimChecker::result_of(const Need& need) {
     return {need.kind == NeedKind::definition ? CheckCause::rejected : CheckCause::missing};
   }
   if (fault == SimNeedFault::no_uplink) return {CheckCause::no_uplink, "no link on eth0"};
+  if (fault == SimNeedFault::slow) return {.validating = true};
+  if (need.kind == NeedKind::bridge) return {.uplink = fault != SimNeedFault::isolated};
   if (!needs_same_storage(need)) return {};
   if (host_.storage_hung) return {CheckCause::timeout};
   // A copy includes the marker, but the marker has another inode there.
@@ -146,6 +148,14 @@ void add_need(VmDeclaration& vm, NeedKind kind) {
 void draw_needs(SimOptions& sim) {
   // A separate generator leaves the other draws unchanged.
   Prng prng(sim.seed ^ 0x6e65656473);
+  // The margin must keep no VM from starting, however full the hosts are.
+  if (Prng(sim.seed ^ 0x6d617267696e).chance(150)) {
+    const MemoryMargin margin{sim.vm_size.memory, sim.vm_size.memory / 8};
+    sim.facts = [before = std::move(sim.facts), margin](std::uint32_t number, HostFacts& facts) {
+      if (before) before(number, facts);
+      facts.margin = margin;
+    };
+  }
   if (!prng.chance(300)) return;
   sim.adjust = [before = std::move(sim.adjust), drawn = prng.next()](Declarations& all) {
     if (before) before(all);

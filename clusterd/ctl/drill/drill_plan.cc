@@ -266,6 +266,7 @@ std::optional<Notice> reserve_obstacle(const StatusReport& status,
     return notice::drill_identity_needs_reserve(risk.unidentified, limit);
   }
   if (risk.spends_reserve || (reserve && reserve->ok)) return std::nullopt;
+  if (reserve && reserve->checking) return notice::drill_spends_reserve(*reserve->checking);
   return notice::drill_spends_reserve(limit);
 }
 

@@ -136,6 +136,10 @@ std::string describe_unprotected(const StatusReport& status) {
   return text;
 }
 
+bool is_checking(const StatusReport& status) {
+  return status.reserve && status.reserve->checking;
+}
+
 HealthResult assess_cluster_health(const StatusReport& status) {
   const auto only = [](PluginStatus level, const Notice& cause) {
     return HealthResult{{{level, notice_json(cause)}}};
@@ -162,6 +166,9 @@ HealthResult assess_cluster_health(const StatusReport& status) {
   if (status.blocked_by && !has_alarm(status.blocked_by->code())) result.warn(*status.blocked_by);
   add_node_health(status.nodes, result);
   add_vm_health(status, result);
+  if (result.problems.empty() && is_checking(status)) {
+    result.problems.push_back({PluginStatus::unknown, notice_json(*status.reserve->checking)});
+  }
   result.counts["alarms"] = status.alarms.size();
   result.unprotected = describe_unprotected(status);
   return result;
@@ -187,12 +194,18 @@ bool may_be_settling(const StatusReport& status) {
 HealthResult query_cluster_health(const Options& options) {
   // A monitoring system would page for that moment. Its plugins usually have 10 seconds.
   constexpr Duration kSettleTime{2000};
+  constexpr Duration kCheckTime{6000};  // a fence agent may take seconds
   constexpr Duration kInterval{200};
-  const auto end = std::chrono::steady_clock::now() + std::min(kSettleTime, options.timeout);
+  const auto begin = std::chrono::steady_clock::now();
+  const auto is_worth_waiting = [&](const StatusReport& status) {
+    const auto waited = std::chrono::steady_clock::now() - begin;
+    if (waited >= options.timeout) return false;
+    return (waited < kSettleTime && may_be_settling(status)) ||
+           (waited < kCheckTime && is_checking(status) && status.alarms.empty());
+  };
   auto fetched = fetch_status(options);
   while (std::holds_alternative<StatusReport>(fetched) &&
-         may_be_settling(std::get<StatusReport>(fetched)) &&
-         std::chrono::steady_clock::now() < end) {
+         is_worth_waiting(std::get<StatusReport>(fetched))) {
     std::this_thread::sleep_for(kInterval);
     fetched = fetch_status(options);
   }

@@ -175,6 +175,7 @@ class Offline {
     node.machine = MachineId{uuid_of("machine", name)};
     node.boot = BootId{uuid_of("boot", name)};
     node.facts.total = saved == nullptr ? Resources{} : capacity_of(name, *saved);
+    if (saved != nullptr) node.facts.margin = saved->margin;
     if (saved != nullptr && saved->kind == NodeKind::satellite) {
       state.satellites.nodes[id] = {};
     } else {

@@ -16,6 +16,7 @@
 #include "resource-agents/libvirt/inventory/brief_pause.h"
 #include "resource-agents/libvirt/inventory/helper_domains.h"
 #include "resource-agents/libvirt/inventory/host_capabilities.h"
+#include "resource-agents/libvirt/inventory/host_margin.h"
 #include "resource-agents/libvirt/inventory/observe_devices.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
 
@@ -200,6 +201,7 @@ Status read_host(Session& session, const std::string& virt_type, HostFacts& fact
   }
   facts.total.memory = static_cast<std::uint64_t>(info.memory) * kKibibyte;
   facts.total.vcpus = info.cpus;
+  facts.margin = margin_of_host(facts.total.memory);
   return ok_status();
 }
 

@@ -7,6 +7,7 @@
 #include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
@@ -22,6 +23,8 @@ struct DeclaredSize {
   std::size_t encoded = 0;   // the declarations and the XML themselves
   std::size_t bytes = 0;     // the run-time state, for any number of nodes
   std::size_t per_node = 0;  // the conclusions of one node about their readiness
+  std::size_t probes = 0;
+  std::size_t networks = 0;  // of all VMs, as far as their uplinks are compared
 };
 
 namespace {
@@ -129,6 +132,20 @@ std::pair<std::size_t, std::size_t> size_of_vm(const Configuration& config, cons
   return {bytes, 8 + std::min(needs, kMaxNeedProblems) * encoded_size(NeedProblem{})};
 }
 
+std::size_t count_probes(const Configuration& config, const VmDeclaration* vm) {
+  const auto* health = vm == nullptr ? nullptr : effective_value(config, *vm, &VmPolicy::health);
+  return health == nullptr ? 0 : health->probes.size();
+}
+
+std::size_t count_networks(const VmDeclaration* vm) {
+  if (vm == nullptr) return 0;
+  auto count = std::ranges::count_if(vm->domain.needs, has_uplink_check);
+  for (const auto& [key, device] : vm->domain.devices) {
+    count += std::ranges::count_if(device.needs, has_uplink_check);
+  }
+  return std::min(static_cast<std::size_t>(count), kMaxUplinks);
+}
+
 // Starts from the memo of `config`, if that is for the same profiles.
 DeclaredSize declared_size(const Configuration& config) {
   const auto& last = config.measured.last;
@@ -141,6 +158,8 @@ DeclaredSize declared_size(const Configuration& config) {
     if (now != nullptr) size.encoded += encoded_size(name) + declaration_size(*now);
     size.bytes += after.first - before.first;
     size.per_node += after.second - before.second;
+    size.probes += count_probes(config, now) - count_probes(config, old);
+    size.networks += count_networks(now) - count_networks(old);
   });
   for_each_difference(size.config.domain_xml, config.domain_xml, [&](Digest, auto* old, auto* now) {
     if (old != nullptr) size.encoded -= sizeof(Digest) + encoded_size(*old);
@@ -245,6 +264,22 @@ std::size_t volume_allowance(const Configuration& config, std::size_t nodes) {
          nodes * config.storage.size() * kAccessAllowance;
 }
 
+// All state that feature level 4 has added. Lower levels must keep their result.
+std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& declared,
+                              std::size_t nodes) {
+  constexpr std::size_t kGuestAllowance = 80;     // GuestRecord, without its probes
+  constexpr std::size_t kRecoveryAllowance = 28;  // in a failover record, or in a recovery plan
+  constexpr std::size_t kBackupAllowance = 128;   // automatic tests, and ReadBack in each outcome
+  // A larger set of nodes is packed into less than this.
+  const std::size_t node_set = 8 + sizeof(NodeId) * std::min<std::size_t>(nodes, 64);
+  const std::size_t readiness = 4 + sizeof(Digest) + node_set;
+  std::size_t size = nodes * (kRunFailureDetail + 32 * (kMaxRunFailures + 1));
+  size += config.vms.size() * (kGuestAllowance + 2 * kRecoveryAllowance + readiness);
+  size += declared.probes * sizeof(Digest) + declared.networks * (sizeof(Digest) + 2 * node_set);
+  if (config.repositories.empty()) return size;
+  return size + (config.vms.size() + kQueuedJobLimit + kEndedTaskLimit) * kBackupAllowance;
+}
+
 // `retained` is retained_size() or retained_bound().
 std::size_t budget_with(const ClusterState& state, const Configuration& config,
                         decltype(retained_size)& retained) {
@@ -284,6 +319,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   // In the worst case, no set of nodes is large enough to be packed.
   const std::size_t per_vm = vm_allowance(nodes) + (nodes - conclusions) * sizeof(NodeId);
   size += declared.bytes + conclusions * declared.per_node + config.vms.size() * per_vm;
+  if (state.feature_level >= 4) size += level_4_allowance(config, declared, nodes);
   return size + retained(state, config, nodes);
 }
 

@@ -145,6 +145,13 @@ bool is_path_broken(const ClusterState& state, const DeviceStatus& device, NodeI
   return device.power != Power::unknown && member_of(state, from) != nullptr;
 }
 
+bool awaits_first_query(const ClusterState& state, NodeId id, const std::string& device) {
+  const NodeState& node = state.nodes.at(id);
+  if (member_of(state, id) == nullptr || node.facts.may_sleep) return false;
+  const auto status = node.device_status.find(device);
+  return status == node.device_status.end() || status->second.boot != node.boot;
+}
+
 bool is_removed_node(const ClusterState& state, NodeId id) {
   const bool is_listed = state.view.votes.contains(id) || is_satellite(state, id);
   if (is_listed || node_declaration(state, id) != nullptr) return false;
@@ -175,6 +182,7 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
     report.relay = node_name(state, attachment->relay);
   }
   report.capacity = node.facts.total;
+  report.margin = node.facts.margin;
   report.state = condition.state;
   report.reason = std::move(condition.reason);
   report.memory_total = room.memory;
@@ -208,6 +216,7 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   for (const auto& level : declaration->fencing) {
     for (const std::string& device : level) {
       report.fence_devices.push_back(report_device(state, node, device));
+      report.fence_devices.back().checking = awaits_first_query(state, id, device);
       const auto proof = node.proofs.devices.find(device);
       if (proof != node.proofs.devices.end()) report.fence_devices.back().proof = proof->second;
     }

@@ -13,6 +13,11 @@ namespace clusterd {
 // state, because the confirmation must hold if that boot ever returns.
 [[nodiscard]] bool is_removed_node(const ClusterState& state, NodeId id);
 
+// Returns whether the fence device of a member has not been queried yet since it was declared or
+// the node booted. That query is due at once, and ends or times out.
+[[nodiscard]] bool awaits_first_query(const ClusterState& state, NodeId id,
+                                      const std::string& device);
+
 // Returns the report of a known node, without `cpu_pool`.
 [[nodiscard]] NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& capacity,
                                      ClusterTime now);

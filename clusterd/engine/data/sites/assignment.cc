@@ -28,7 +28,7 @@ const VmState* declared_member(const ClusterState& state, const VmId& id) {
 // files. A drained node reads it if no other node is known to have its current disks.
 std::optional<NodeId> reading_node(const ClusterState& state, const VmState& vm) {
   const PlacementVm checked(state, vm);
-  std::optional<std::tuple<std::uint32_t, bool, NodeId>> best;
+  std::optional<std::tuple<std::uint64_t, bool, NodeId>> best;
   for (const auto& [node, member] : state.view.voters) {
     if (member.phase != MemberPhase::synced) continue;
     const Fitness result =

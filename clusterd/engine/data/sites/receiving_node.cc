@@ -46,7 +46,7 @@ struct ReceivingFitness {
   // the role from a node, because a handover interrupts the replication and ends a test.
   std::tuple<std::size_t, std::size_t, bool, bool, bool> handicap;
   bool is_recovering = false;  // its journal has failed until a moment ago
-  std::uint32_t rank = 0;
+  std::uint64_t rank = 0;
 };
 
 // Returns the phase of the node's condition for the journal of the plan, or nullopt if it has none.
@@ -67,7 +67,7 @@ ReceivingFitness receiving_fitness(const ClusterState& state, const std::string&
   const PlacementNode node(state, id, state.time);
   std::size_t excluded = 0;
   bool is_last_resort = false;
-  std::uint32_t rank = 0;
+  std::uint64_t rank = 0;
   for (const auto& [vm_id, member] : plan.vms) {
     const VmState* vm = replica_of(state, plan, vm_id);
     if (vm == nullptr) continue;

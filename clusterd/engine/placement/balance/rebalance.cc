@@ -242,7 +242,8 @@ class Balancer {
                .reason ||
            relation_exclusion(state_, input.relations.of(migration.vm), input.assignments,
                               migration.vm, migration.to, Detail::omit) ||
-           room_exclusion(migration.to, input.capacity.of(migration.to), need, Detail::omit);
+           room_exclusion(migration.to, input.capacity.of(migration.to), need, Detail::omit,
+                          Mode::outside_margin);
   }
 
   void simulate(const VmId& id, NodeId to) {

@@ -2,12 +2,14 @@
 
 #include <algorithm>
 #include <map>
+#include <tuple>
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -31,6 +33,13 @@ void add_problems(ReadinessReport& report, const std::string& node, const NeedPr
     added.kind = yaml_value(need->second.kind);
     added.resource = need->second.name;
   }
+}
+
+// Unlike readiness_on(), this includes the findings that exclude no node from a failover.
+Readiness shown_readiness(const ClusterState& state, const VmState& vm, NodeId node) {
+  const Readiness found = readiness_on(vm, node);
+  if (isolated_bridge(state, vm, node)) return std::max(found, Readiness::failed);
+  return vm.readiness.validating.contains(node) ? std::max(found, Readiness::unknown) : found;
 }
 
 // Precondition: `id` is greater than all ids in `ranges`.
@@ -72,7 +81,7 @@ Readiness ReadyNodes::best_of(const VmState& vm, const std::vector<NodeId>& node
   std::optional<Readiness> best;
   for (const NodeId node : nodes) {
     if (host && host->node == node) continue;
-    Readiness here = readiness_on(vm, node);
+    Readiness here = shown_readiness(state_, vm, node);
     if (network_fault(vm, node) != nullptr) here = std::max(here, Readiness::failed);
     best = std::min(here, best.value_or(Readiness::different_storage));
     if (best == Readiness::ready) break;
@@ -115,21 +124,24 @@ std::optional<ReadinessReport> ReadyNodes::summary(const VmState& vm) const {
 std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_summary) const {
   if (vm.readiness.needs == Digest{}) return std::nullopt;
   const std::vector<NodeId> nodes = candidates(vm);
-  const Needs needs = vm.readiness.unready.empty() ? Needs{} : needs_of(state_, vm);
+  const bool has_findings = !vm.readiness.unready.empty() || has_uneven_uplinks(vm);
+  const Needs needs = has_findings ? needs_of(state_, vm) : Needs{};
   ReadinessReport report{best_of(vm, nodes)};
   // The indexes of the entries for each conclusion and network. Pending checks have neither.
-  using Group = std::pair<const NeedProblems*, std::string_view>;
+  using Group = std::tuple<const NeedProblems*, std::string_view, Digest>;
   std::map<Group, std::pair<std::size_t, std::size_t>> listed;
   for (const NodeId id : nodes) {
     const NeedProblems& problems = vm.readiness.unready.get(id);
     const auto* fault = problems.empty() ? network_fault(vm, id) : nullptr;
-    if (fault == nullptr && readiness_on(vm, id) == Readiness::ready) {
+    if (fault == nullptr && shown_readiness(state_, vm, id) == Readiness::ready) {
       const bool is_listed = ++report.ready_count <= kMaxListedNodes || !is_summary;
       if (is_listed) report.ready.push_back(node_name(state_, id));
       continue;
     }
     const bool may_share = is_summary && !has_holder(vm, id);
-    const Group group(&problems, fault ? std::string_view(fault->first.subject) : "");
+    const auto isolated = isolated_bridge(state_, vm, id);
+    const Group group(&problems, fault ? std::string_view(fault->first.subject) : "",
+                      isolated ? isolated->need : Digest{});
     if (const auto known = listed.find(group); may_share && known != listed.end()) {
       for (std::size_t i = known->second.first; i < known->second.second; ++i) {
         append(report.problems[i].other_nodes, id);
@@ -143,30 +155,44 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm, bool is_sum
                                  std::string(yaml_value(key.kind)), key.subject,
                                  describe(key, condition)});
     } else {
-      add_problems(report, node_name(state_, id), problems, needs, vm);
+      NeedProblems found = problems;
+      if (isolated) found.push_back(problem_of(state_, *isolated));
+      add_problems(report, node_name(state_, id), found, needs, vm);
     }
     if (may_share) listed[group] = {first, report.problems.size()};
   }
+  report.checking = report.best == Readiness::unknown &&
+                    std::ranges::any_of(report.problems, [&](const ReadinessReport::Problem& one) {
+                      const auto host = active_on(vm);
+                      return one.reason == notice::need_not_checked &&
+                             !(host && node_name(state_, host->node) == one.node);
+                    });
   return report;
 }
 
 std::vector<Notice> ReadyNodes::uplink_alarms() const {
   std::map<std::pair<NodeId, Digest>, Notice> found;
-  for (const auto& [id, vm] : state_.vms) {
+  for (const auto& entry : state_.vms) {
+    const VmState& vm = entry.second;
     const auto host = active_on(vm);
+    const auto add = [&](NodeId node, const NeedProblem& problem) {
+      const std::pair key(node, problem.need);
+      if (member_of(state_, node) == nullptr || found.contains(key)) return;
+      const bool runs_here = host && host->node == node;
+      if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) return;
+      const Notice reason = describe(problem, needs_of(state_, vm), vm);
+      found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
+    };
     for (const auto& [nodes, problems] : vm.readiness.unready.groups()) {
       for (const NeedProblem& problem : problems) {
         if (problem.cause != CheckCause::no_uplink) continue;
-        for (const NodeId node : nodes) {
-          const std::pair key(node, problem.need);
-          if (member_of(state_, node) == nullptr || found.contains(key)) continue;
-          const bool runs_here = host && host->node == node;
-          if (!runs_here && (!should_run(vm) || std::ranges::count(candidates(vm), node) == 0)) {
-            continue;
-          }
-          const Notice reason = describe(problem, needs_of(state_, vm), vm);
-          found.emplace(key, notice::alarm_uplink_down(node_name(state_, node), reason));
-        }
+        for (const NodeId node : nodes) add(node, problem);
+      }
+    }
+    if (!has_uneven_uplinks(vm)) continue;
+    for (const auto& [need, bridge] : vm.readiness.uplinks) {
+      for (const NodeId node : bridge.isolated) {
+        if (const auto one = isolated_bridge(state_, vm, node)) add(node, problem_of(state_, *one));
       }
     }
   }

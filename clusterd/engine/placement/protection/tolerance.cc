@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/notices/protection.h"
 
 namespace clusterd {
@@ -186,6 +187,7 @@ ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity,
     if (report.domains.back().limit) report.ok = false;
   }
   report.power_loss = power_loss_gaps(state, covered, now, quorate);
+  report.margin = largest_margin(state);
   if (capacity.remedy) report.remedy = capacity.remedy->advice;
   return report;
 }

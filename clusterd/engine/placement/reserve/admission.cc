@@ -7,7 +7,9 @@
 #include "clusterd/engine/placement/reserve/blocking_cause.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/mirror_queries.h"
@@ -153,9 +155,35 @@ bool is_enforced(const ClusterState& before, const ClusterState& after) {
   return after.config.cluster.admission == Admission::enforce && !repairs_disks(before, after);
 }
 
+bool adds_or_enlarges_vm(const Configuration& before, const Configuration& after) {
+  return std::ranges::any_of(after.vms, [&](const auto& entry) {
+    const auto old = before.vms.find(entry.first);
+    return old == before.vms.end() ||
+           size_of(after, entry.second).memory > size_of(before, old->second).memory;
+  });
+}
+
+// A soft limit lowers the reserve, but a recovery exceeds it rather than leave a VM down.
+bool has_soft_limits(const ClusterState& state) {
+  return largest_margin(state) != MemoryMargin{} ||
+         std::ranges::any_of(state.vms,
+                             [](const auto& vm) { return has_uneven_uplinks(vm.second); });
+}
+
+ClusterState without_soft_limits(const ClusterState& state) {
+  ClusterState copy = state;
+  for (auto& [id, node] : copy.nodes) node.facts.margin = {};
+  for (const auto& [id, vm] : state.vms) {
+    if (has_uneven_uplinks(vm)) copy.vms.at(id).readiness.uplinks.clear();
+  }
+  copy.settle();
+  return copy;
+}
+
 // Evaluates a change after which `reserve` does not cover `host_failures`.
 std::optional<AdmissionDenial> check_hosts(const ClusterState& before, const ClusterState& after,
-                                           const Reserve& reserve, ClusterTime now) {
+                                           const Reserve& reserve, bool may_reject,
+                                           ClusterTime now) {
   const std::uint32_t had = before.config.cluster.reserve_host_failures;
   const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
   // Raising the requirement is always allowed, so that the operator can see what is missing. Only
@@ -164,7 +192,7 @@ std::optional<AdmissionDenial> check_hosts(const ClusterState& before, const Clu
   const Reserve kept =
       promised == wanted ? reserve : reserve_with(after, promised, now, effort(1'000'000));
   if (!kept.covers_hosts() && reserve_with(before, promised, now, effort(0)).covers_hosts()) {
-    const bool rejects = is_enforced(before, after);
+    const bool rejects = may_reject && is_enforced(before, after);
     const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
     return AdmissionDenial{describe_broken(type, after, kept, now), rejects};
   }
@@ -178,7 +206,7 @@ std::optional<AdmissionDenial> check_failure_domains(const ClusterState& before,
                                                      const ClusterState& after,
                                                      const Reserve& reserve,
                                                      const std::set<std::string>& labels,
-                                                     ClusterTime now) {
+                                                     bool may_reject, ClusterTime now) {
   const auto describe_domain = [&](const NoticeType<3>& type, const std::string& label) {
     const DomainReserve& domain = *reserve.failing_domain(label);
     return describe_failure(type, label + "=" + domain.value, after, reserve,
@@ -190,13 +218,47 @@ std::optional<AdmissionDenial> check_failure_domains(const ClusterState& before,
     if (!before.config.cluster.reserve_failure_domains.contains(label)) {
       warning = {describe_domain(notice::admission_domain_not_reached, label), false};
     } else if (previous.failing_domain(label) == nullptr) {
-      const bool rejects = is_enforced(before, after);
+      const bool rejects = may_reject && is_enforced(before, after);
       const auto& type =
           rejects ? notice::admission_domain_denied : notice::admission_domain_broken;
       return AdmissionDenial{describe_domain(type, label), rejects};
     }
   }
   return warning;
+}
+
+// The requirements that a state does not meet.
+struct Shortage {
+  Reserve reserve;
+  bool lacks_hosts = false;
+  std::set<std::string> labels;
+};
+
+std::optional<Shortage> find_shortage(const ClusterState& after, ClusterTime now) {
+  const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
+  // With too few nodes, no rejection could keep the reserve. Configuration checks warn about that.
+  const bool hosts = wanted != 0 && after.config.nodes.size() > wanted;
+  std::set<std::string> labels = after.config.cluster.reserve_failure_domains;
+  std::erase_if(labels,
+                [&](const auto& one) { return failure_domains(after.config, one).size() < 2; });
+  if (!hosts && labels.empty()) return std::nullopt;
+  const Reserve reserve = reserve_of(after, now, effort(1'000'000));
+  const bool lacks_hosts = hosts && !reserve.covers_hosts();
+  std::erase_if(labels, [&](const auto& one) { return reserve.failing_domain(one) == nullptr; });
+  if (!lacks_hosts && labels.empty()) return std::nullopt;
+  return Shortage{reserve, lacks_hosts, std::move(labels)};
+}
+
+// Each requirement is enforced by itself, so that an unreachable one does not disable the others.
+std::optional<AdmissionDenial> check_shortage(const ClusterState& before, const ClusterState& after,
+                                              const Shortage& shortage, bool may_reject,
+                                              ClusterTime now) {
+  const auto& [reserve, lacks_hosts, labels] = shortage;
+  auto for_hosts =
+      lacks_hosts ? check_hosts(before, after, reserve, may_reject, now) : std::nullopt;
+  if (labels.empty() || (for_hosts && for_hosts->rejects)) return for_hosts;
+  auto for_domains = check_failure_domains(before, after, reserve, labels, may_reject, now);
+  return for_domains ? for_domains : for_hosts;
 }
 
 }  // namespace
@@ -224,24 +286,20 @@ std::optional<std::string> find_reserve_change(const Configuration& before,
 
 std::optional<AdmissionDenial> check_admission(const ClusterState& before,
                                                const ClusterState& after, ClusterTime now) {
-  const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
-  // With too few nodes, no rejection could keep the reserve. Configuration checks warn about that.
-  const bool hosts = wanted != 0 && after.config.nodes.size() > wanted;
-  std::set<std::string> labels = after.config.cluster.reserve_failure_domains;
-  std::erase_if(labels,
-                [&](const auto& one) { return failure_domains(after.config, one).size() < 2; });
-  if (!hosts && labels.empty()) return std::nullopt;
-  const Reserve reserve = reserve_of(after, now, effort(1'000'000));
-  const bool lacks_hosts = hosts && !reserve.covers_hosts();
-  std::erase_if(labels, [&](const auto& one) { return reserve.failing_domain(one) == nullptr; });
-  if (!lacks_hosts && labels.empty()) return std::nullopt;
+  const auto shortage = find_shortage(after, now);
+  if (!shortage) return std::nullopt;
   if (auto unknown = unknown_capacity(after, now))
     return AdmissionDenial{std::move(*unknown), false};
-  // Each requirement is enforced by itself, so that an unreachable one does not disable the others.
-  auto for_hosts = lacks_hosts ? check_hosts(before, after, reserve, now) : std::nullopt;
-  if (labels.empty() || (for_hosts && for_hosts->rejects)) return for_hosts;
-  auto for_domains = check_failure_domains(before, after, reserve, labels, now);
-  return for_domains ? for_domains : for_hosts;
+  if (!has_soft_limits(after)) return check_shortage(before, after, *shortage, true, now);
+  const bool is_new = adds_or_enlarges_vm(before.config, after.config);
+  auto soft = check_shortage(before, after, *shortage, is_new, now);
+  if (soft && soft->rejects) return soft;
+  // A reserve that only the soft limits make insufficient is still protected.
+  const ClusterState relaxed = without_soft_limits(after);
+  const auto remaining = find_shortage(relaxed, now);
+  if (!remaining) return soft;
+  auto hard = check_shortage(without_soft_limits(before), relaxed, *remaining, true, now);
+  return hard ? hard : soft;
 }
 
 }  // namespace clusterd

@@ -2,7 +2,7 @@
 //
 // The state before the change is compared with the state after it, in which the new VMs are on
 // their planned nodes. A change is denied only if the reserve (reserve.h) is met before and not
-// after. Recoveries, restarts and stops add no demand and are never checked. See decision 0011.
+// after. Recoveries, restarts and stops add no demand and are never checked.
 #pragma once
 
 #include <optional>
@@ -21,6 +21,7 @@ struct AdmissionDenial {
 // Returns a denial or a warning for the change from `before` to `after`, or nullopt if there is
 // neither. The admission mode is taken from `after`. A reserve that cannot be proven within the
 // work limit counts as broken. If a node's capacity is still unknown, the result is only a warning.
+// The memory margin and the comparison of uplinks reject only a change that adds or enlarges a VM.
 [[nodiscard]] std::optional<AdmissionDenial> check_admission(const ClusterState& before,
                                                              const ClusterState& after,
                                                              ClusterTime now);

@@ -3,7 +3,7 @@
 // A set of nodes is recoverable if all guaranteed (not preemptible) VMs on it can start on the
 // remaining nodes under every hard constraint. Preemptible VMs may be stopped for that. Other
 // guaranteed VMs stay where they are, because a failover must not depend on a migration. Degraded
-// mode (capacity.h) is not used.
+// mode (capacity.h) is not used, and neither is the memory margin of a node (margin.h).
 //
 // The computation is called a proof because it is exhaustive: for k = 1, 2, ... it enumerates all
 // sets of k online nodes and solves one bin packing problem (packing.h) for each. Unlike slot

@@ -6,6 +6,7 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/config/labels.h"
@@ -103,7 +104,13 @@ PackingModel::PackingModel(const ClusterState& state, ClusterTime now, ModelUse 
   read_partitions(state, rules);
   read_kinds(state, hosts, purpose_of(use), rules);
   read_vms(state, hosts, now, use, rules, planned);
-  for (Index vm = 0; vm < vms_.size(); ++vm) add_to_nodes(vm);
+  // An item has the same size in every bin.
+  const std::uint64_t qemu = use == ModelUse::plan ? 0 : largest_margin(state).per_vm;
+  for (Index vm = 0; vm < vms_.size(); ++vm) {
+    vms_[vm].need.memory += qemu;
+    vms_[vm].counted.memory += qemu;
+    add_to_nodes(vm);
+  }
 }
 
 void PackingModel::read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts,
@@ -118,6 +125,7 @@ void PackingModel::read_nodes(const ClusterState& state, const std::vector<Place
     Resources secondaries = secondaries_on(state, host.id);  // the search never moves them
     // A proof restarts a VM that would take over, so only the memory of the checkpoints is lost.
     if (use == ModelUse::proof) secondaries = {secondaries.memory / 2, 0};
+    if (use != ModelUse::plan) offer.memory = saturating_sub(offer.memory, offer.margin);
     offer.memory = saturating_sub(offer.memory, secondaries.memory);
     offer.vcpus = saturating_sub(offer.vcpus, secondaries.vcpus);
     offer.degraded_memory = saturating_sub(offer.degraded_memory, secondaries.memory);
@@ -224,7 +232,7 @@ void PackingModel::read_vms(const ClusterState& state, const std::vector<Placeme
     if (!should_run(vm)) continue;
     const bool stopping = vm.operation && vm.operation->kind == VmOpKind::stop;
     // After a failed stop, the VM cannot be preempted until the retry is due.
-    const bool stuck = use == ModelUse::plan && vm.next_stop > now;
+    const bool stuck = use != ModelUse::proof && vm.next_stop > now;
     one.vm_class = !rule.may_stop ? VmClass::guaranteed
                    : stopping     ? VmClass::stopping
                    : stuck        ? VmClass::fixed

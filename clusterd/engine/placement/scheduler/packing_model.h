@@ -52,15 +52,18 @@ enum class VmClass : std::uint8_t {
   fixed,        // uses capacity while it is active, and is neither preempted nor recovered
 };
 
-// Determines which nodes count as online.
+// Determines which nodes count as online, and how much memory they offer.
 enum class ModelUse : std::uint8_t {
-  plan,   // the nodes that accept VMs now
-  proof,  // for the reserve: also the nodes that only wait for post_fence_delay to expire
+  plan,                 // the nodes that accept VMs now
+  plan_outside_margin,  // the same, but each node keeps its memory margin (margin.h)
+  // For the reserve: also the nodes that only wait for post_fence_delay to expire. The margin is
+  // kept.
+  proof,
 };
 
 struct ModelVm {
   VmId id;
-  PackingSize need;     // its size at the next start
+  PackingSize need;     // its size at the next start, with that of QEMU if the margin is kept
   PackingSize counted;  // its size on its current nodes
   std::uint32_t priority = 0;
   VmClass vm_class = VmClass::fixed;

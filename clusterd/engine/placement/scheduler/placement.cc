@@ -177,13 +177,13 @@ std::uint64_t count_violations(const PlacementInput& input, const PlacementGroup
 }
 
 // Compared lexicographically; smaller is better. The retry order, the rank from fitness(), the
-// nodes that a move is to leave, and `stay_on` come first. Then a failover prefers the spare node,
-// the `prefer` rules and the most free memory. Any other start prefers `prefer.nodes`, then worker
-// nodes, then its previous node.
-using Score = std::array<std::uint64_t, 9>;
+// nodes that a move is to leave, `stay_on` and room outside the margin come first. Then a failover
+// prefers the spare node, the `prefer` rules and the most free memory. Any other start prefers
+// `prefer.nodes`, then worker nodes, then its previous node.
+using Score = std::array<std::uint64_t, 10>;
 
 Score score(const PlacementInput& input, const PlacementGroup& group, const PlacementNode& node,
-            std::uint32_t doubt, Mode mode) {
+            std::uint64_t doubt, Mode mode) {
   const PlacementRequest& leader = group.members.front();
   // On any other node, the VM would wait for a resource that is not released (R35).
   if (leader.demand.stay_on == node.id &&
@@ -200,14 +200,18 @@ Score score(const PlacementInput& input, const PlacementGroup& group, const Plac
   const auto shuns = [&](const PlacementRequest& one) { return one.shunned.contains(node.id); };
   const std::uint64_t shunned = std::ranges::any_of(group.members, shuns) ? 1 : 0;
   const std::uint64_t retry = retry_rank(input, group, node.id);
+  const bool has_margin = room.margin != 0 || room.margin_per_vm != 0;
+  const std::uint64_t tight =
+      has_margin && room_exclusion(node.id, room, group.need, Detail::omit, Mode::outside_margin);
   if (ended_with_node(leader.demand.cause)) {
-    return {retry, doubt, shunned, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
+    return {retry, doubt, shunned, moved, tight, backup ? 0U : 1U, rank, broken, ~left, 0};
   }
   // The share of free memory in millionths, computed in MiB so that the product fits in 64 bits.
   const std::uint64_t whole = std::max<std::uint64_t>(room.memory >> 20, 1);
   const std::uint64_t share = (left >> 20) * 1000000 / whole;
   const bool last = leader.state->last_host && leader.state->last_host->node == node.id;
-  return {retry, doubt, shunned, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
+  const std::uint64_t spare = backup ? 1 : 0;
+  return {retry, doubt, shunned, moved, tight, rank, spare, broken, last ? 0U : 1U, ~share};
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const PlacementGroup& group,
@@ -288,6 +292,7 @@ class Plan {
     }
     place(guaranteed);
     std::erase_if(guaranteed, [this](std::size_t i) { return is_left_on_drained_node(i); });
+    if (!has_unplaced(guaranteed)) leave_margins_free(guaranteed);
     if (has_unplaced(guaranteed)) search_for(guaranteed, Mode::normal);
     if (has_unplaced(guaranteed)) place_degraded(guaranteed);
     place(guaranteed);
@@ -450,6 +455,69 @@ class Plan {
       choices_[i].result = choose(input_, groups_[i], mode, detail_);
       if (const auto node = choices_[i].node()) take(i, *node, mode);
     }
+  }
+
+  // The reserve has proven that a packing outside the margins exists, which the greedy pass can
+  // miss. Precondition: all of these groups have a node.
+  void leave_margins_free(std::vector<std::size_t> chosen) {
+    std::erase_if(chosen, [this](std::size_t i) {
+      const StartDemand& demand = groups_[i].members.front().demand;
+      return !ended_with_node(demand.cause) || (demand.stay_on && demand.stay_on == node_of(i));
+    });
+    const auto is_tight = [this](std::size_t i) {
+      const NodeCapacity room = input_.capacity.of(node_of(i));
+      return room.memory_free() < room.margin;
+    };
+    if (std::ranges::none_of(chosen, is_tight)) return;
+    std::vector<NodeId> places;
+    std::vector<const PlacementGroup*> groups;
+    for (const std::size_t i : chosen) {
+      places.push_back(node_of(i));
+      groups.push_back(&groups_[i]);
+      give_back(i);
+    }
+    std::optional<SearchResult> found;
+    if (may_fit_outside_margins(groups)) {
+      found = search_placement(input_, groups, Mode::outside_margin, kSearchSteps, places_taken());
+    }
+    bool is_better = found && found->preempted.empty();
+    for (std::size_t n = 0; is_better && n < chosen.size(); ++n) {
+      const std::optional<NodeId> node = found->node_of[n];
+      is_better = node && handicap(*groups[n], *node) <= handicap(*groups[n], places[n]);
+    }
+    for (std::size_t n = 0; n < chosen.size(); ++n) {
+      take(chosen[n], is_better ? *found->node_of[n] : places[n], Mode::normal);
+    }
+  }
+
+  // This cheap test avoids the search when the cluster is simply full.
+  [[nodiscard]] bool may_fit_outside_margins(
+      const std::vector<const PlacementGroup*>& groups) const {
+    Demand room;
+    std::uint64_t qemu = 0;
+    for (const PlacementNode& node : input_.nodes) {
+      const NodeCapacity capacity = input_.capacity.of(node.id);
+      if (!node.excluded) room.add({capacity.memory_free(Mode::outside_margin), 0});
+      qemu = std::max(qemu, capacity.margin_per_vm);
+    }
+    Demand need;
+    for (const PlacementGroup* group : groups) {
+      need.add({group->need.memory + group->need.vms * qemu, 0});
+    }
+    return need.memory <= room.memory;
+  }
+
+  [[nodiscard]] NodeId node_of(std::size_t i) const { return choices_[i].node().value(); }
+
+  // Returns the parts of score() that outrank the margin.
+  [[nodiscard]] std::pair<std::uint64_t, std::uint64_t> handicap(const PlacementGroup& group,
+                                                                 NodeId id) const {
+    const PlacementNode& node = *std::ranges::find(input_.nodes, id, &PlacementNode::id);
+    std::uint64_t rank = 0;
+    for (const PlacementVm& vm : checked_members(input_, group)) {
+      rank |= fitness(vm, node, NodePurpose::start, Detail::omit).rank;
+    }
+    return {retry_rank(input_, group, id), rank};
   }
 
   // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.

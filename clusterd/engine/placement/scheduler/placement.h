@@ -95,6 +95,9 @@ struct Placement {
 // An affinity group is placed as a unit on a node that fits all members that should run. Once one
 // member has a node, the others follow it individually.
 //
+// Recoveries that the greedy pass puts into the margin of a node (margin.h) are placed again by an
+// exact search, if they all fit outside it. No VM is preempted for the margin.
+//
 // The first pass is greedy: each VM takes the best node that is left. If this leaves a guaranteed
 // VM unplaced, an exact search (packing.h) places all guaranteed VMs again and may preempt others.
 // If they still do not all fit, they are taken in the above order, and a VM is skipped if it does
@@ -137,7 +140,7 @@ struct PlacementInput {
 [[nodiscard]] std::variant<Chosen, NoCandidate> place(const PlacementInput& input,
                                                       const StartDemand& demand);
 // Returns the hard constraint that place() would find violated on `node`, or nullopt. It does not
-// score or search, so `apply` may use it (docs/decisions/0034).
+// score or search, so `apply` may use it (R27).
 [[nodiscard]] std::optional<NoCandidate> check_place(const PlacementInput& input,
                                                      const StartDemand& demand, NodeId node);
 

@@ -20,7 +20,8 @@ class Search {
  public:
   Search(const PlacementInput& input, const std::vector<const PlacementGroup*>& groups, Mode mode,
          std::uint64_t steps, const std::map<VmId, NodeId>& taken)
-      : model_(input.state, input.now, ModelUse::plan,
+      : model_(input.state, input.now,
+               mode == Mode::outside_margin ? ModelUse::plan_outside_margin : ModelUse::plan,
                PackingRules(with_changed_devices(input.state).value_or(input.state.config)), taken),
         mode_(mode),
         steps_(steps) {

@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/config/resolve.h"
 
@@ -22,6 +23,7 @@ NodeCapacity used_capacity(const ClusterState& state, NodeId id, const NodeState
   const VmUsage usage = state.vms.usage(id);
   capacity.memory_used = usage.memory;
   capacity.vcpus_used = usage.vcpus;
+  capacity.margin += usage.vms * capacity.margin_per_vm;
   capacity.take(secondaries_on(state, id));
   const bool has_dead_holder = std::ranges::any_of(holders, [&](const auto& holder) {
     return holder.first.node == id && node.dead.contains(holder.first.boot);
@@ -46,7 +48,12 @@ NodeCapacity offer_of(const ClusterState& state, const NodeState& node) {
   Overcommit factor = state.config.cluster.overcommit;
   const Resources offer = offered(total, reserved, factor);
   factor.memory = std::max(factor.memory, factor.degraded_memory);
-  return {offer.memory, offer.vcpus, 0, 0, offered(total, reserved, factor).memory};
+  const MemoryMargin margin = margin_of(state, node);
+  return {.memory = offer.memory,
+          .vcpus = offer.vcpus,
+          .degraded_memory = offered(total, reserved, factor).memory,
+          .margin = margin.host,
+          .margin_per_vm = margin.per_vm};
 }
 
 Resources secondaries_on(const ClusterState& state, NodeId node) {
@@ -67,11 +74,13 @@ void Demand::add(const Resources& size) {
 void NodeCapacity::take(const Resources& size) {
   memory_used = saturating_add(memory_used, size.memory);
   vcpus_used = saturating_add(vcpus_used, size.vcpus);
+  if (size.memory != 0) margin = saturating_add(margin, margin_per_vm);
 }
 
 void NodeCapacity::give_back(const Resources& size) {
   memory_used = saturating_sub(memory_used, size.memory);
   vcpus_used = saturating_sub(vcpus_used, size.vcpus);
+  if (size.memory != 0) margin = saturating_sub(margin, margin_per_vm);
 }
 
 Capacity::Capacity(const ClusterState& state) {

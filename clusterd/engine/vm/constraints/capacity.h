@@ -29,8 +29,9 @@ struct Demand {
 
 // The memory limit that applies to a start. In degraded mode, a guaranteed (not preemptible) VM
 // that is being recovered or restarted may use the higher factor overcommit.degraded_memory instead
-// of staying down.
-enum class Mode : std::uint8_t { normal, degraded };
+// of staying down. `outside_margin` also leaves the node's margin free (margin.h), which is only a
+// preference.
+enum class Mode : std::uint8_t { normal, degraded, outside_margin };
 
 struct NodeCapacity {
   std::uint64_t memory = 0;  // bytes offered to all VMs together
@@ -38,11 +39,14 @@ struct NodeCapacity {
   std::uint64_t memory_used = 0;
   std::uint64_t vcpus_used = 0;
   std::uint64_t degraded_memory = 0;  // bytes in degraded mode; never less than `memory`
+  std::uint64_t margin = 0;           // bytes of `memory` that the host and its QEMU processes need
+  std::uint64_t margin_per_vm = 0;    // by which each VM raises `margin`
 
   // Returns 0 if the node is overloaded, which can happen after its capacity was lowered.
   [[nodiscard]] std::uint64_t memory_free(Mode mode = Mode::normal) const {
-    const std::uint64_t offer = mode == Mode::normal ? memory : degraded_memory;
-    return offer > memory_used ? offer - memory_used : 0;
+    const std::uint64_t offer = mode == Mode::degraded ? degraded_memory : memory;
+    return saturating_sub(saturating_sub(offer, memory_used),
+                          mode == Mode::outside_margin ? margin : 0);
   }
   [[nodiscard]] std::uint64_t vcpus_free() const {
     return vcpus > vcpus_used ? vcpus - vcpus_used : 0;

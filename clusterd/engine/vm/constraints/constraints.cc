@@ -5,6 +5,8 @@
 #include <tuple>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/kernel/guest_evidence.h"
+#include "clusterd/engine/kernel/guest_recovery.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
@@ -121,7 +123,8 @@ bool RuleKey::operator<(const RuleKey& other) const {
 
 std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity,
                                         const Demand& need, Detail detail, Mode mode) {
-  const std::uint64_t memory_free = capacity.memory_free(mode);
+  const std::uint64_t qemu = mode == Mode::outside_margin ? need.vms * capacity.margin_per_vm : 0;
+  const std::uint64_t memory_free = saturating_sub(capacity.memory_free(mode), qemu);
   const auto group_size = [&] { return need.vms > 1 ? std::optional(need.vms) : std::nullopt; };
   if (need.memory > memory_free) {
     // The difference is stated because the two sizes may be equal after rounding.
@@ -291,8 +294,13 @@ bool is_running(const ClusterState& state, const VmState& vm) {
   });
 }
 
-// A VM is up if it is healthy, has no health checks, or has checks that have never succeeded.
-bool is_up(const ClusterState& state, const VmState& vm) {
+// A VM is up if it has answered and is healthy, or if nothing checks it. A check that has never
+// passed counts only during boot_grace, or a wrong port would delay every start of the other VMs.
+bool is_up(const ClusterState& state, const VmId& id, const VmState& vm, ClusterTime now) {
+  if (state.feature_level >= kGuestRecoveryLevel &&
+      (!missing_checks(state, vm).expected.empty() || awaits_first_reply(state, id, now))) {
+    return false;
+  }
   if (health_policy(state, vm) == nullptr) return true;
   return std::any_of(vm.holders.begin(), vm.holders.end(), [](const auto& holder) {
     const ObservedState& observed = holder.second;
@@ -329,7 +337,9 @@ std::optional<Notice> start_after_blocker(const ClusterState& state, const VmId&
       continue;
     }
     if (!is_running(state, other->second)) return notice::start_after_not_running(name);
-    if (!is_up(state, other->second)) return notice::start_after_not_healthy(name);
+    if (!is_up(state, other->first, other->second, now)) {
+      return notice::start_after_not_healthy(name);
+    }
     if (after_start_pending(state, other->first)) return notice::start_after_command_pending(name);
   }
   return std::nullopt;

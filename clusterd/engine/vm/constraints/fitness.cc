@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/constraints/node_checks.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
@@ -39,6 +40,9 @@ bool has_needs(const PlacementVm& vm) {
 bool has_findings(const PlacementVm& vm) {
   return !vm.state().readiness.unready.empty();
 }
+bool has_isolated_bridges(const PlacementVm& vm) {
+  return has_uneven_uplinks(vm.state());
+}
 bool has_firmware_state(const PlacementVm& vm) {
   return !vm.state().firmware.files.empty();
 }
@@ -56,6 +60,9 @@ bool has_lost_storage(const NodeState& node) {
 }
 bool has_stray_definitions(const NodeState& node) {
   return !node.facts.stray_definitions.empty();
+}
+bool has_run_failures(const NodeState& node) {
+  return !node.proofs.run_failures.empty();
 }
 bool has_conditions(const NodeState& node) {
   return !node.conditions.empty();
@@ -152,6 +159,14 @@ constexpr Row kRows[] = {
      L, X, X, X, o, L, A, A, L, A, o, X},
     {"The whole node is avoided", node_checks::not_avoided, {nullptr, has_conditions},
      L, X, X, X, o, L, A, A, A, A, o, X},
+    // Nothing that is required is forbidden, and a VM that does arrive clears the node.
+    {"Starts or migrations have failed repeatedly on the node", node_checks::runs_vms,
+     {nullptr, has_run_failures},
+     L, A, X, X, o, A, o, o, o, A, o, A},
+    // The difference may be intended, so a failover and a drain may still use the node.
+    {"A bridge has an uplink only on other nodes", node_checks::connected_bridges,
+     {has_isolated_bridges},
+     A, A, X, X, o, A, o, o, o, o, o, A},
     {"The readiness of the node is unknown", node_checks::known_readiness, {has_needs},
      A, A, A, o, o, A, o, o, o, o, o, A},
     {"The node is quarantined, or the VM has failed there", node_checks::steady, kAlways,
@@ -171,7 +186,7 @@ constexpr Row kRows[] = {
 // clang-format on
 
 constexpr std::size_t kRowCount = std::size(kRows);
-static_assert(kRowCount <= 29, "Fitness::rank has three bits for the result and one for each row");
+static_assert(kRowCount <= 61, "Fitness::rank has three bits for the result and one for each row");
 
 // Returns the rows that satisfy the predicate.
 template <class Predicate>
@@ -208,14 +223,14 @@ Fitness evaluate(CheckSet rows, const PlacementVm& vm, const PlacementNode& node
     const auto index = static_cast<std::size_t>(std::countr_zero(rows));
     auto problem = kRows[index].check(vm, node, detail);
     if (!problem) continue;
-    worst.rank |= 1U << (kRowCount - 1 - index);
+    worst.rank |= CheckSet{1} << (kRowCount - 1 - index);
     const Fit result = kRows[index].text.results[static_cast<std::size_t>(purpose)];
     if (result <= worst.fit) continue;
     worst.fit = result;
     worst.reason = std::move(problem);
   }
   // Each worse result sets one more bit, so that the union of two ranks has the worse result.
-  worst.rank |= ((1U << static_cast<unsigned>(worst.fit)) - 1) << kRowCount;
+  worst.rank |= ((CheckSet{1} << static_cast<unsigned>(worst.fit)) - 1) << kRowCount;
   return worst;
 }
 

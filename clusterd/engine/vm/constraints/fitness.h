@@ -1,6 +1,6 @@
 // Decides whether a node is fit for a VM and a purpose. fitness.cc has one table with a row for
 // each check and a column for each purpose, which docs/explanation/scheduling.md reproduces. No
-// other module combines these checks itself (decision 0117).
+// other module combines these checks itself (docs/design/placement.md#node-checks).
 //
 // The table has the checks that concern one VM and one node. Affinity and free capacity also depend
 // on the other VMs of a plan, so the planners add those (constraints.h).
@@ -46,7 +46,7 @@ enum class Fit : std::uint8_t {
   excluded,
 };
 
-using CheckSet = std::uint32_t;  // a bit for each row of the table
+using CheckSet = std::uint64_t;  // a bit for each row of the table
 
 // The data of one node that is the same for all VMs, and is therefore looked up only once.
 struct PlacementNode {
@@ -99,7 +99,7 @@ struct Fitness {
   Fit fit = Fit::fit;
   // Orders the nodes that are not excluded; smaller is better. `fit` is its most significant part,
   // and an earlier row outweighs all later ones. The ranks of several VMs combine with `|`.
-  std::uint32_t rank = 0;
+  std::uint64_t rank = 0;
   std::optional<Exclusion> reason{};  // of the first check with the result `fit`, unless it is fit
 };
 

@@ -10,9 +10,11 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/conditions.h"
@@ -304,6 +306,17 @@ std::optional<Exclusion> known_readiness(const PlacementVm& vm, const PlacementN
   return with_findings(vm, node, detail);
 }
 
+std::optional<Exclusion> connected_bridges(const PlacementVm& vm, const PlacementNode& node,
+                                           Detail detail) {
+  const auto bridge = isolated_bridge(vm.cluster(), vm.state(), node.id);
+  if (!bridge) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, [&] {
+    const Needs needs = needs_of(vm.cluster(), vm.state());
+    return notice::excluded_not_ready(
+        std::vector{describe(problem_of(vm.cluster(), *bridge), needs, vm.state())});
+  });
+}
+
 // ---- The state of the host ----
 
 std::optional<Exclusion> no_stray_definition(const PlacementVm& vm, const PlacementNode& node,
@@ -336,6 +349,14 @@ std::optional<Exclusion> not_avoided(const PlacementVm& vm, const PlacementNode&
                                      Detail detail) {
   const auto key = host_condition(vm.cluster(), node.id, ConditionPolicy::avoid);
   return with_condition(node, key, detail);
+}
+
+std::optional<Exclusion> runs_vms(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
+  const VmDeclaration* declaration = vm_declaration(vm.cluster(), vm.state());
+  const VmId& id = declaration->domain.uuid;
+  if (!fails_to_run(*node.state, id)) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail,
+                 [&] { return describe_run_failure(*node.state, id); });
 }
 
 std::optional<Exclusion> steady(const PlacementVm& vm, const PlacementNode& node, Detail detail) {

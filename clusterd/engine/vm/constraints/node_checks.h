@@ -26,12 +26,14 @@ Check cpu_pool, running_machine;  // a running guest keeps its hardware
 
 // The results of the node's readiness checks (R33).
 Check same_storage, proven_disks, working_disks, passed_checks, known_readiness;
+Check connected_bridges;
 
 // Unlike a readiness check, neither of these can be a false alarm.
 Check no_stray_definition, firmware_key;
 
 Check working_networks, not_evacuated, not_avoided;  // R36
 Check no_stale_target, steady;
+Check runs_vms;                // see run_failures.h
 Check runs_pairs, runs_alone;  // for fault-tolerant VMs
 
 // The forms of declared_rules() and hardware() for a node that may never have joined. `declaration`

@@ -2,11 +2,13 @@
 
 #include <algorithm>
 #include <concepts>
+#include <utility>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/readiness/shared_file_systems.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -19,9 +21,11 @@ void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep kee
   if (only) {
     known.ready.erase(*only);
     known.aliases.erase(*only);
+    known.validating.erase(*only);
   } else {
     known.ready.clear();
     known.aliases.clear();
+    known.validating.clear();
   }
   const auto filter = [&](NodeId, NeedProblems& problems) {
     std::erase_if(problems, [&](const NeedProblem& problem) {
@@ -35,8 +39,18 @@ void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep kee
   if (!kept.empty()) known.unready.insert_or_assign(*only, std::move(kept));
 }
 
+// Marks the nodes that have validated only an earlier XML of the VM.
+void follow_definition(VmReadiness& known, const Needs& needs) {
+  const auto found = std::ranges::find_if(
+      needs, [](const auto& need) { return need.second.kind == NeedKind::definition; });
+  const Digest key = found == needs.end() ? Digest{} : found->first;
+  const Digest before = std::exchange(known.definition, key);
+  if (before != key && before != Digest{}) known.validating.merge(known.ready);
+}
+
 void follow_needs(ClusterState& state, VmState& vm) {
   const Needs needs = needs_of(state, vm);
+  if (state.feature_level >= 4) follow_definition(vm.readiness, needs);
   Digest all;
   if (!needs.empty()) {
     Hasher hasher;
@@ -57,6 +71,7 @@ void follow_needs(ClusterState& state, VmState& vm) {
     std::erase_if(found, [&](const DiskAlias& alias) { return !needs.contains(alias.need); });
   });
   known.aliases = std::move(aliases);
+  erase_if(known.uplinks, [&](const auto& bridge) { return !needs.contains(bridge.first); });
   inherit_former_storage(state, vm, needs);
 }
 
@@ -177,6 +192,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
   if (member == nullptr) return notice::sender_not_synced();
   if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
   state.nodes.at(entry.sender).checks.completed = body.completed;
+  state.nodes.at(entry.sender).checks.revalidating = state.feature_level >= 4 && body.revalidating;
   for (const auto& [id, report] : body.vms) {
     const auto vm = state.vms.find(id);
     if (vm == state.vms.end() || vm->second.readiness.version != report.version) continue;
@@ -200,6 +216,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
       known.ready.erase(entry.sender);
       known.unready.insert_or_assign(entry.sender, report.problems);
     }
+    record_uplinks(known, entry.sender, report.uplinks);
+    known.validating.erase(entry.sender);
+    if (report.validating) known.validating.insert(entry.sender);
     known.aliases.erase(entry.sender);
     if (!report.aliases.empty()) known.aliases.insert_or_assign(entry.sender, report.aliases);
     add_shared_file_systems(state, vm->second, entry.sender);
@@ -218,7 +237,7 @@ void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
   }
   VmReadiness& known = vm.readiness;
   known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {},
-           {},          known.aliases};
+           {},          known.aliases,     known.uplinks,          known.definition};
   for (const auto& [other, unused] : state.nodes) {
     if (other != node && known.accepted) known.unready.insert_or_assign(other, barred);
   }

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 
 namespace clusterd {
 namespace {
@@ -122,6 +123,20 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
   return conclusion;
 }
 
+void add_uplinks_and_validation(ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self,
+                                const Needs& needs, const Results& results) {
+  // A restarted daemon validates everything again, but the earlier results of this boot hold.
+  const bool is_unvalidated = is_check_pending(vm, self) || vm.readiness.validating.contains(self);
+  std::size_t networks = 0;
+  for (const auto& [key, need] : needs) {
+    const ResourceResult& result = results.at(key);
+    if (result.validating && is_unvalidated) conclusion.validating = true;
+    if (!has_uplink_check(need)) continue;
+    // All nodes must choose the same ones, whatever their results are.
+    if (++networks <= kMaxUplinks && result.uplink) conclusion.uplinks[key] = *result.uplink;
+  }
+}
+
 bool finds_different_storage(const VmState& vm, NodeId self, const Need& need,
                              const ResourceResult& result) {
   return storage_cause(vm, self, vm.readiness.storage, need, result) ==
@@ -157,6 +172,8 @@ bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& 
 bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
   if (!conclusion.files.empty()) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
+  if (conclusion.validating != vm.readiness.validating.contains(self)) return false;
+  if (conclusion.uplinks != reported_uplinks(vm.readiness, self)) return false;
   if (conclusion.problems.empty()) return readiness_on(vm, self) == Readiness::ready;
   const NeedProblems& logged = vm.readiness.unready.get(self);
   return std::ranges::equal(conclusion.problems, logged, [](const auto& a, const auto& b) {

@@ -15,6 +15,11 @@ namespace clusterd {
                                            const std::map<Digest, ResourceResult>& results,
                                            std::uint64_t huge_pages_ahead);
 
+// Adds the findings that the log has from feature level 4 on: uplinks and a pending validation.
+void add_uplinks_and_validation(ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self,
+                                const Needs& needs,
+                                const std::map<Digest, ResourceResult>& results);
+
 // Returns whether this result of `self` for a writable disk contradicts the VM's reference.
 [[nodiscard]] bool finds_different_storage(const VmState& vm, NodeId self, const Need& need,
                                            const ResourceResult& result);

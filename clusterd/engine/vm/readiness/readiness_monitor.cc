@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/conclusion.h"
+#include "clusterd/engine/vm/readiness/uplinks.h"
 
 namespace clusterd {
 namespace {
@@ -19,11 +20,20 @@ Duration pause_after_report(const ClusterState& state) {
   return std::min(Duration(200) * hundreds, Duration(1000));
 }
 
+// libvirt validates thousands of VMs one by one, and the results are only displayed.
+Duration pause_for_validations(const ClusterState& state) {
+  const auto hundreds = static_cast<Duration::rep>(state.vms.size() / 100);
+  return std::min(Duration(500) * hundreds, kResourceCheckInterval);
+}
+
 // A delay is safe if the state is no more optimistic than the conclusion. A node without any
 // conclusion counts as `unknown`, and may receive the VM.
 bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
   if (!conclusion.files.empty()) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
+  if (!is_check_pending(vm, self) && conclusion.uplinks != reported_uplinks(vm.readiness, self)) {
+    return false;
+  }
   if (conclusion.problems.empty()) return true;
   return is_check_pending(vm, self) &&
          readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
@@ -42,11 +52,13 @@ bool doubts_storage(const NeedProblem& problem) {
 
 }  // namespace
 
-void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
+void ReadinessMonitor::on(StepContext& context, const ResourcesChecked& event) {
   for (const auto& [key, result] : event.results) {
     const auto users = users_.find(key);
     if (users == users_.end()) continue;
     awaited_.erase(key);
+    validating_.erase(key);
+    if (result.validating) validating_.insert(key);
     // Thousands of VMs may share a need, which is checked again whenever one of them starts.
     const auto [known, is_new] = results_.try_emplace(key);
     if (known->second.writes != result.writes || known->second.reads != result.reads) {
@@ -57,6 +69,11 @@ void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
       // The other result may be outdated, and its inode or device number reused. It counts only
       // after it was checked again.
       for (const VmId& other : conflicting_vms(key)) queued_[other] = true;
+    } else if (known->second.validating && result == ResourceResult{}) {
+      known->second = result;
+      if (validated_.empty())
+        validated_due_ = context.now() + pause_for_validations(context.state());
+      validated_.insert(users->second.begin(), users->second.end());
     } else if (std::exchange(known->second, result) != result || is_new) {
       unreported_.insert(users->second.begin(), users->second.end());
     }
@@ -101,7 +118,11 @@ void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Bod
 
 bool ReadinessMonitor::reconcile(StepContext& context) {
   if (!context.synced()) return false;
+  const std::uint32_t level = context.state().feature_level;
+  if (std::exchange(feature_level_, level) != level) changed_ = VmScope::all();
   follow_changes(context);
+  if (context.now() >= validated_due_) unreported_.merge(std::exchange(validated_, {}));
+  if (!validated_.empty()) context.wake_at(validated_due_);
   recheck_waiting_vms(context);
   if (context.now() >= defer_until_) unreported_.merge(std::exchange(deferred_, {}));
   if (!queued_.empty()) {
@@ -236,6 +257,7 @@ void ReadinessMonitor::follow_changes(StepContext& context) {
     if (const auto result = results_.extract(key)) disk_users_.remove(key, result.mapped());
     awaited_.erase(key);
     blocked_.erase(key);
+    validating_.erase(key);
   }
   for (const Need& need : request.check) awaited_.insert(key_of(need));
   if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
@@ -263,6 +285,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     vms_.erase(id);
     unreported_.erase(id);
     deferred_.erase(id);
+    validated_.erase(id);
     return false;
   }
   const VmState& vm = found->second;
@@ -299,6 +322,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     if (is_new || everything || created || (storage && needs_same_storage(need))) {
       request.check.insert(need);
       if (need.kind == NeedKind::definition) request.definitions[key] = definition_of(state, vm);
+      if (need.kind == NeedKind::definition && check_all) request.revalidate.insert(key);
     }
   }
   unreported_.insert(id);
@@ -367,8 +391,8 @@ void ReadinessMonitor::report(StepContext& context) {
   const ClusterState& state = context.state();
   const NodeBoot self = context.self_boot();
   resend_at_.reset();
-  const std::uint32_t completed = state.nodes.at(self.node).checks.completed;
-  ReportReadiness entry{{}, completed};
+  const NodeChecks& logged = state.nodes.at(self.node).checks;
+  ReportReadiness entry{{}, logged.completed, logged.revalidating};
   auto ahead = huge_pages_ahead(state);
   auto id = unreported_.begin();
   for (std::size_t done = 0; id != unreported_.end() && entry.vms.size() < kVmsPerReport; ++done) {
@@ -383,7 +407,11 @@ void ReadinessMonitor::report(StepContext& context) {
       id = unreported_.erase(id);
       continue;
     }
-    auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
+    const Needs needs = needs_of(state, vm);
+    auto conclusion = conclude(vm, self, needs, results_, ahead[*id]);
+    if (state.feature_level >= 4) {
+      add_uplinks_and_validation(conclusion, vm, self.node, needs, results_);
+    }
     conclusion.aliases = std::get<DiskAliases>(std::move(aliases));
     conclusion.files = changed_files(state, vm, self.node, results_);
     if (!is_reported(conclusion, vm, self.node)) {
@@ -396,8 +424,16 @@ void ReadinessMonitor::report(StepContext& context) {
     id = unreported_.erase(id);
   }
   const bool examined_all = id == unreported_.end();
-  if (is_idle() && examined_all) entry.completed = requested_;
-  if (entry.vms.empty() && entry.completed == completed) return;
+  if (is_idle() && examined_all) {
+    entry.completed = requested_;
+    // Only a request to repeat the checks waits for validations.
+    const bool is_awaited = entry.completed != logged.completed || logged.revalidating;
+    entry.revalidating = state.feature_level >= 4 && is_awaited && !validating_.empty();
+  }
+  if (entry.vms.empty() && entry.completed == logged.completed &&
+      entry.revalidating == logged.revalidating) {
+    return;
+  }
   if (examined_all && context.now() >= defer_until_) {
     defer_until_ = context.now() + pause_after_report(state);
   }

@@ -44,7 +44,8 @@ class ReadinessMonitor {
   CLUSTERD_FIELDS(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_,
                   s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
                   s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_,
-                  s.waiting_, s.recheck_at_, s.is_quorum_node_);
+                  s.waiting_, s.recheck_at_, s.is_quorum_node_, s.feature_level_, s.validated_,
+                  s.validated_due_, s.validating_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -95,6 +96,10 @@ class ReadinessMonitor {
   std::set<VmId> waiting_;             // those of vms_ that wait for a node
   std::optional<Instant> recheck_at_;  // set while there are any
   bool is_quorum_node_ = false;        // such a node checks nothing
+  std::uint32_t feature_level_ = 0;    // for which the conclusions were drawn
+  std::set<VmId> validated_;           // their XML was accepted, which waits until validated_due_
+  Instant validated_due_;
+  std::set<Digest> validating_;  // the needs whose results have ResourceResult::validating
 };
 
 }  // namespace clusterd

@@ -266,6 +266,24 @@ TEST_CASE("resource checks: a bridge fails only if all of its uplinks are down o
   CHECK(cause() == CheckCause::none);
 }
 
+TEST_CASE("resource checks: neither a guest nor a container is the uplink of a bridge") {
+  const test::TemporaryFolder devices;
+  const auto uplink = [&] {
+    return check_interface({NeedKind::bridge, "lo"}, devices.path, devices.path + "/records")
+        .uplink;
+  };
+  const auto add_port = [&](const std::string& name, const char* file) {
+    fs::create_directories(devices.path + "/" + name);
+    fs::create_directories(devices.path + "/lo/brif/" + name);
+    std::ofstream(devices.path + "/" + name + "/" + file) << "\n";
+  };
+  add_port("vnet0", "tun_flags");
+  add_port("veth0", "operstate");
+  CHECK(uplink() == false);
+  add_port("eth0", "device");
+  CHECK(uplink() == true);
+}
+
 TEST_CASE("resource checks: the uplink is followed through VLANs, bonds and other bridges") {
   const test::TemporaryFolder devices;
   const auto set = [&](const std::string& file, const char* value = "") {

@@ -667,4 +667,58 @@ TEST_CASE("readiness: an operator can distinguish all causes of a failed check")
   }
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: uplinks are compared from feature level 4 on") {
+  declare("web", {kBridge});
+  for (const NodeId node : {n1, n2, n3}) set(node, kBridge, {.uplink = node == n1});
+  settle();
+  CHECK(web().readiness.uplinks.empty());
+  state().feature_level = 4;
+  settle();
+  CHECK(status().vms.at(0).readiness->best == Readiness::failed);
+  CHECK_FALSE(reserve_of(state(), state().time).ok);
+  SECTION("a failover is not blocked") {
+    CHECK_FALSE(check_constraints(state(), builder.vm_id("web"), n2, state().time,
+                                  NodePurpose::start, Fit::avoid));
+  }
+  SECTION("a bridge without an uplink on any node is a private network") {
+    set(n1, kBridge, {.uplink = false});
+    settle();
+    CHECK(status().vms.at(0).readiness->best == Readiness::ready);
+  }
+  SECTION("a node that was removed is not compared") {
+    state().config.nodes.erase("n1");
+    CHECK(status().vms.at(0).readiness->best == Readiness::ready);
+  }
+  SECTION("an uplink that cannot be checked is not compared") {
+    set(n2, kBridge, {});
+    settle();
+    CHECK(status().vms.at(0).readiness->best == Readiness::ready);
+  }
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: an edited XML is being checked until a node has reported") {
+  state().feature_level = 4;
+  declare("web", {{NeedKind::definition, ""}});
+  state().config.domain_xml[Digest{}] = "<domain/>";
+  settle();
+  const auto readiness = [&] { return status().vms.at(0).readiness.value(); };
+  REQUIRE(readiness().best == Readiness::ready);
+  SECTION("the edit") {
+    builder.declaration("web").domain.xml = Digest(7);
+    state().config.domain_xml[Digest(7)] = "<domain></domain>";
+    declare("web", {{NeedKind::definition, ""}});
+    CHECK(readiness().checking);
+    CHECK(readiness().ready.empty());
+    CHECK(on(n2) == Readiness::ready);  // placement is not affected
+    settle();
+  }
+  SECTION("a restarted daemon keeps the result of this boot") {
+    const Need definition = needs_of(state(), web()).begin()->second;
+    for (const NodeId node : {n2, n3}) set(node, definition, {.validating = true});
+    settle();
+  }
+  CHECK(readiness().best == Readiness::ready);
+  CHECK_FALSE(readiness().checking);
+}
+
 }  // namespace readiness_monitor_test
