@@ -53,6 +53,8 @@ struct FailoverReport {
     std::optional<Duration> create_returned;
     std::optional<Duration> agent;
     std::uint32_t migrations = 0;
+    RecoveryState state = RecoveryState::unrecorded;
+    std::optional<Duration> healthy{};
   };
   std::uint64_t id = 0;
   Epoch epoch;

@@ -37,6 +37,7 @@ struct MetricsSnapshot {
     std::optional<StartError> start_blocked{};  // the error that prevents its start
     std::optional<FirmwareStatus> firmware{};
     std::optional<FaultToleranceReport> fault_tolerance{};
+    std::optional<RecoveryReport> recovery{};
   };
   struct Device {  // a fence device
     std::string node;
@@ -61,6 +62,7 @@ struct MetricsSnapshot {
     std::string limit = {};                // what prevents more (model/api/recovery_limit.h)
     std::string cause = {};                // the cause of that limit
     std::string node = {};                 // the node that cannot be fenced; empty for other limits
+    bool checking = false;                 // the result depends on a check that has not ended
   };
 
   bool quorate = false;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/status/outdated.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/notices/alarms.h"
@@ -35,13 +36,19 @@ MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
       vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime, blocked};
   if (vm.firmware) gauges.firmware = vm.firmware->state;
   gauges.fault_tolerance = vm.fault_tolerance;
+  gauges.recovery = vm.recovery;
   return gauges;
 }
 
 MetricsSnapshot::Reserve gauges_of(const ReserveReport& reserve) {
   const LimitNames names = names_of(reserve.limit.cause);
-  return {reserve.required,        reserve.tolerated,        reserve.capacity.tolerated,
-          std::string(names.code), std::string(names.cause), reserve.limit.node};
+  return {reserve.required,
+          reserve.tolerated,
+          reserve.capacity.tolerated,
+          std::string(names.code),
+          std::string(names.cause),
+          reserve.limit.node,
+          reserve.checking.has_value()};
 }
 
 // Without active VMs, every ratio is 1.
@@ -98,7 +105,7 @@ void add_proofs(const NodeReport& node, std::vector<MetricsSnapshot::Proof>& pro
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
                             const std::optional<Reserve>& reserve) {
-  StatusReport report = reported_status(state, local, now, reserve);
+  StatusReport report = reported_status(state, as_reported(local), now, reserve);
   MetricsSnapshot snapshot;
   snapshot.quorate = report.quorate;
   snapshot.synced = report.synced;
@@ -202,7 +209,9 @@ void HistoryCounter::observe(const ClusterState& state, const FailoverRecord& re
     watched.observed[i] = true;
     metrics_.observe_failover(phases[i].name, *phases[i].at);
   }
-  const bool over = record.done && state.time - record.ring > kWatchAfterEnd;
+  const bool over =
+      record.done && state.time - record.ring > kWatchAfterEnd &&
+      std::ranges::none_of(record.vms, [](const auto& vm) { return vm.second.guest.is_open(); });
   watched.closed = over || watched.observed.all();
 }
 

@@ -1,10 +1,13 @@
 #include "clusterd/runtime/notifier.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/model/api/recovery_report.h"
+#include "clusterd/notices/recovery.h"
 #include "clusterd/notices/render.h"
 
 namespace clusterd {
@@ -62,6 +65,24 @@ bool is_notifiable(EventKind kind) {
   return false;
 }
 
+// Adds a line for each VM to the end of a failover, whose text names only a few.
+void add_recoveries(const ClusterState& state, const HistoryEvent& event,
+                    Notifier::Environment& environment) {
+  constexpr std::size_t kMaxLines = 500;  // Linux limits a variable to 128 KiB
+  if (event.notice != notice::failover_complete && event.notice != notice::failover_incomplete) {
+    return;
+  }
+  const auto id = static_cast<std::uint64_t>(event.notice.parts.at(1).number);
+  if (!state.failovers.contains(id)) return;
+  std::vector<NamedRecovery> vms = recoveries_of(state.failovers.at(id), event.at);
+  std::ranges::stable_sort(vms, {}, &NamedRecovery::state);
+  vms.resize(std::min(vms.size(), kMaxLines));
+  std::string lines;
+  for (const NamedRecovery& vm : vms) lines += render(describe_recovery(vm)) + "\n";
+  environment.push_back("CLUSTERD_FAILOVER=" + std::to_string(id));
+  environment.push_back("CLUSTERD_RECOVERIES=" + lines);
+}
+
 Notifier::Environment environment_of(const ClusterState& state, const HistoryEvent& event) {
   const auto vm = event.vm ? state.vms.find(*event.vm) : state.vms.end();
   return {"CLUSTERD_CLUSTER=" + state.name,
@@ -84,7 +105,8 @@ std::vector<Notifier::Environment> Notifier::collect(const ClusterState& state, 
   // A gap in the index means a state transfer. Other nodes have delivered those events.
   if (state.position.index != before.next() || coordinator(state) != self) return events;
   for (auto event = state.history.lower_bound(first); event != state.history.end(); ++event) {
-    if (is_notifiable(event->second.kind)) events.push_back(environment_of(state, event->second));
+    if (!is_notifiable(event->second.kind)) continue;
+    add_recoveries(state, event->second, events.emplace_back(environment_of(state, event->second)));
   }
   return events;
 }

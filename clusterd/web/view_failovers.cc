@@ -5,6 +5,8 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/model/api/recovery_report.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
 
@@ -15,7 +17,7 @@ constexpr std::size_t kMaxShownFailovers = 5;
 constexpr std::size_t kMaxVmRows = 12;  // per failover
 
 // The time axis of one failover, in milliseconds from the new ring. It ends shortly after the last
-// VM became active. Guest agents respond much later, so their bars are clipped.
+// VM became active. Guests answer much later, so their bars are clipped.
 class Axis {
  public:
   explicit Axis(std::int64_t last) : end_(std::max<std::int64_t>(100, last * 5 / 4)) {}
@@ -65,37 +67,79 @@ Json fence_row(const Json& lost, std::int64_t installed, std::int64_t now, const
           {"when", when}};
 }
 
+std::string guest_text(const Json& vm) {
+  switch (enum_at<RecoveryState>(vm, "state")) {
+    case RecoveryState::down:
+      return "down";
+    case RecoveryState::not_healthy:
+      return "not healthy";
+    case RecoveryState::booting:
+      return "no answer yet";
+    case RecoveryState::lost_again:
+      return "lost again";
+    case RecoveryState::stopped:
+      return "out of service";
+    case RecoveryState::unrecorded:
+      return "health not recorded";
+    case RecoveryState::unchecked:
+      return "nothing checks it";
+    case RecoveryState::healthy:
+      break;
+  }
+  return "healthy " + phase_text(ms_of(vm, "healthy_ms"));
+}
+
 Json vm_row(const Json& vm, std::int64_t now, const Axis& axis) {
   const auto planned = ms_of(vm, "planned_ms");
   const auto active = ms_of(vm, "active_ms");
-  const auto agent = ms_of(vm, "agent_ms");
+  const bool is_open = enum_at<RecoveryState>(vm, "state") <= RecoveryState::booting;
+  const auto booted = is_open ? std::optional(now) : ms_of(vm, "healthy_ms");
   Json bars = Json::array();
   if (planned) bars.push_back(axis.bar("start", *planned, active.value_or(now)));
-  if (active) bars.push_back(axis.bar("boot", *active, agent.value_or(now)));
+  if (active && booted) bars.push_back(axis.bar("boot", *active, *booted));
   std::string subject = vm.at("vm");
   if (!vm.at("to").is_null()) subject += " on " + text_at(vm, "to");
   return {{"subject", subject},
           {"bars", bars},
-          {"when", phase_text(active) + (agent ? ", agent " + duration_text(*agent) : "")}};
+          {"when", (active ? duration_text(*active) + ", " : "") + guest_text(vm)}};
 }
 
-// Returns the code and the text of a failover's result. `detection` is the longest time in
-// milliseconds from a failure to the new ring, if it is known.
-std::pair<const char*, std::string> failover_result(const Json& record, std::size_t running,
-                                                    std::optional<std::int64_t> detection) {
-  const std::size_t count = record.at("vms").size();
-  if (count == 0 && record.at("done")) return {"no_vms", "no VM was affected"};
-  if (count == 0) return {"incomplete", "the failover is in progress"};
-  const std::string vms = count_text(count, "VM", "VMs");
-  const auto last = ms_of(record.at("phases_ms"), "last_active");
-  if (running < count || !last)
-    return {"incomplete", fmt::format("{} of {} recovered", running, vms)};
-  if (!detection) {
-    return {"recovered", fmt::format("{} recovered in {}, plus an unknown detection time", vms,
-                                     duration_text(*last))};
+// `detection` is the longest time in milliseconds from a failure to the new ring, if it is known.
+std::vector<NamedRecovery> recoveries_in(const Json& record,
+                                         std::optional<std::int64_t> detection) {
+  std::vector<NamedRecovery> vms;
+  for (const Json& vm : record.at("vms")) {
+    vms.push_back({text_at(vm, "vm"), enum_at<RecoveryState>(vm, "state")});
+    if (const auto healthy = ms_of(vm, "healthy_ms")) {
+      vms.back().healthy_after = Duration(*healthy + detection.value_or(0));
+    }
   }
-  return {"recovered", fmt::format("{} recovered within {}, including {} for detection", vms,
-                                   duration_text(*detection + *last), duration_text(*detection))};
+  return vms;
+}
+
+// Returns the code and the text of a failover's result.
+std::pair<const char*, std::string> failover_result(const Json& record,
+                                                    const std::vector<NamedRecovery>& guests,
+                                                    std::optional<std::int64_t> detection) {
+  if (guests.empty() && record.at("done")) return {"no_vms", "no VM was affected"};
+  if (guests.empty()) return {"incomplete", "the failover is in progress"};
+  const std::string vms = count_text(guests.size(), "VM", "VMs");
+  const RecoveryState worst = std::ranges::min_element(guests, {}, &NamedRecovery::state)->state;
+  if (worst < RecoveryState::unrecorded) {
+    return {"incomplete",
+            record.at("done") ? "the failover is incomplete" : "the failover is in progress"};
+  }
+  const bool recovered = worst == RecoveryState::healthy;
+  const char* code = recovered ? "recovered" : "unchecked";
+  const std::string result = vms + (recovered ? " recovered" : " running again");
+  const auto last = ms_of(record.at("phases_ms"), recovered ? "healthy" : "last_active");
+  if (!last) return {code, "the failover has finished"};
+  if (!detection) {
+    return {code,
+            fmt::format("{} in {}, plus an unknown detection time", result, duration_text(*last))};
+  }
+  return {code, fmt::format("{} within {}, including {} for detection", result,
+                            duration_text(*detection + *last), duration_text(*detection))};
 }
 
 Json phases_view(const Json& record) {
@@ -107,7 +151,8 @@ Json phases_view(const Json& record) {
       {"first_active", "First VM running"},
       {"last_active", "Last VM running"},
       {"create_returned", "Starts completed"},
-      {"agents", "Guest agents up"}};
+      {"agents", "Guest agents up"},
+      {"healthy", "All guests healthy"}};
   Json phases = Json::array();
   for (const auto& [key, label] : kPhases) {
     phases.push_back({{"label", label}, {"text", phase_text(ms_of(record.at("phases_ms"), key))}});
@@ -121,17 +166,18 @@ Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64
   const std::int64_t installed = ms_of(record.at("phases_ms"), "view_installed").value_or(0);
   std::vector<Json> vms = record.at("vms");
   const auto active_at = [&](const Json& vm) { return ms_of(vm, "active_ms").value_or(age); };
+  // The last rows are shown, so they have the VMs that have not recovered.
+  const auto rank = [&](const Json& vm) {
+    return std::pair(enum_at<RecoveryState>(vm, "state") < RecoveryState::unrecorded,
+                     active_at(vm));
+  };
   std::stable_sort(vms.begin(), vms.end(),
-                   [&](const Json& a, const Json& b) { return active_at(a) < active_at(b); });
+                   [&](const Json& a, const Json& b) { return rank(a) < rank(b); });
   std::int64_t last = installed;
-  std::size_t running = 0;
   for (const Json& lost : record.at("lost")) {
     last = std::max(last, ms_of(lost, "fenced_ms").value_or(age));
   }
-  for (const Json& vm : vms) {
-    running += vm.at("active_ms").is_null() ? 0U : 1U;
-    last = std::max(last, active_at(vm));
-  }
+  for (const Json& vm : vms) last = std::max(last, active_at(vm));
   const Axis axis(last);
   Json rows = Json::array();
   std::string nodes;
@@ -141,10 +187,12 @@ Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64
   }
   const std::size_t omitted = vms.size() > kMaxVmRows ? vms.size() - kMaxVmRows : 0;
   for (std::size_t i = omitted; i < vms.size(); ++i) rows.push_back(vm_row(vms[i], age, axis));
-  const auto [code, result] = failover_result(record, running, detection);
+  const std::vector<NamedRecovery> guests = recoveries_in(record, detection);
+  const auto [code, result] = failover_result(record, guests, detection);
   return {{"id", record.at("id")},
           {"code", code},
           {"headline", fmt::format("{} lost: {}", nodes, result)},
+          {"guests", guests.empty() ? "" : render(summarize_recoveries(guests))},
           {"day", day_of(ring)},
           {"clock", clock_of(ring)},
           {"ticks", axis.ticks()},

@@ -5,6 +5,8 @@
 #include <map>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/api/recovery_report.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
 
@@ -63,6 +65,31 @@ Json storage_glance(const Json& status, const Json& storage) {
   return view;
 }
 
+// Returns a line for each plan that has recently brought VMs to this site.
+Json arrivals_glance(const Json& status) {
+  std::map<std::string, std::vector<NamedRecovery>> by_plan;
+  for (const Json& vm : status.at("vms")) {
+    const Json& recovery = vm.at("recovery");
+    if (recovery.is_null() || recovery.at("plan").is_null()) continue;
+    NamedRecovery named{text_at(vm, "name"), enum_at<RecoveryState>(recovery, "state")};
+    if (const Json& after = recovery.at("healthy_after_ms"); !after.is_null()) {
+      named.healthy_after = Duration(after.get<std::int64_t>());
+    }
+    by_plan[text_at(recovery, "plan")].push_back(std::move(named));
+  }
+  if (by_plan.empty()) return nullptr;
+  Json::array_t rows;
+  for (const auto& [plan, vms] : by_plan) {
+    const RecoveryState worst = std::ranges::min_element(vms, {}, &NamedRecovery::state)->state;
+    const Tone tone = worst <= RecoveryState::booting   ? Tone::warn
+                      : worst == RecoveryState::healthy ? Tone::ok
+                                                        : Tone::off;
+    rows.push_back({{"tone", css_class(tone)},
+                    {"text", fmt::format("{}: {}", plan, render(summarize_recoveries(vms)))}});
+  }
+  return worst_rows(std::move(rows), kMaxGlanceRows);
+}
+
 Json sites_glance(const Json& status) {
   const Json recovery = disaster_recovery_view(status);
   if (recovery.is_null()) return nullptr;
@@ -113,6 +140,7 @@ Json glance_view(const Json& status, const Json& storage) {
                       ? Json()
                       : Json{{"text", backups.at("text")}, {"problem", backups.at("problem")}}},
       {"sites", sites_glance(status)},
+      {"arrivals", arrivals_glance(status)},
       {"tasks", tasks_glance(status)}};
 }
 

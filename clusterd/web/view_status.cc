@@ -118,7 +118,9 @@ struct Totals {
   Names dead_nodes;
   std::size_t online_nodes = 0;
   std::size_t running_vms = 0;
-  std::size_t down_vms = 0;  // should be running, but are not
+  Names down_vms;     // should be running, but are not
+  Names booting_vms;  // run after a failover, and have not answered yet
+  Names silent_vms;   // the same after their boot_grace
 };
 
 Totals totals_of(const Json& status) {
@@ -138,7 +140,12 @@ Totals totals_of(const Json& status) {
     }
     const bool active =
         state == VmStatus::running || state == VmStatus::duplicate || state == VmStatus::migrating;
-    if (!active && desired == DesiredState::running) ++totals.down_vms;
+    if (!active && desired == DesiredState::running) totals.down_vms.push_back(vm.at("name"));
+    if (active && !vm.at("recovery").is_null()) {
+      const auto guest = enum_at<RecoveryState>(vm.at("recovery"), "state");
+      if (guest == RecoveryState::booting) totals.booting_vms.push_back(vm.at("name"));
+      if (guest == RecoveryState::not_healthy) totals.silent_vms.push_back(vm.at("name"));
+    }
   }
   for (const Json& node : status.at("nodes")) {
     const auto state = enum_at<NodeStatus>(node, "state");
@@ -214,6 +221,12 @@ std::optional<std::string> change_in_progress(const Json& status) {
   return std::nullopt;
 }
 
+// Returns the check on which the reserve still depends, or an empty string.
+std::string pending_check(const Json& reserve) {
+  const Json check = reserve.is_null() ? Json() : reserve.value("checking", Json());
+  return check.is_null() ? "" : text_at(check, "message");
+}
+
 // Returns the most urgent condition.
 Headline cluster_headline(const Json& status, const Totals& totals) {
   using enum Tone;
@@ -244,10 +257,16 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (!totals.held_vms.empty()) {
     return headline_about(totals.held_vms, bad, "vm_held", "held, and must be released");
   }
-  if (totals.down_vms > 0) {
-    const std::string vms = count_text(totals.down_vms, "VM is", "VMs are");
+  if (!totals.down_vms.empty()) {
+    const std::string vms = count_text(totals.down_vms.size(), "VM is", "VMs are");
     if (status.at("operations").empty()) return {bad, "vms_down", vms + " not running"};
     return {busy, "vms_starting", vms + " not running yet"};
+  }
+  if (!totals.silent_vms.empty()) {
+    return headline_about(totals.silent_vms, bad, "guests_silent", "not healthy after a failover");
+  }
+  if (!totals.booting_vms.empty()) {
+    return headline_about(totals.booting_vms, busy, "guests_booting", "not answering yet");
   }
   if (!totals.dead_nodes.empty()) {
     return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
@@ -259,6 +278,9 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
             count_text(violated, "violation of a placement rule is",
                        "violations of placement rules are") +
                 " not repaired yet"};
+  }
+  if (const std::string check = pending_check(cluster.at("reserve")); !check.empty()) {
+    return {busy, "checking", "The cluster is " + check};
   }
   if (!totals.unverified_vms.empty() && count_acknowledged(status, "VmReadinessUnknown") == 0) {
     return headline_about(totals.unverified_vms, warn, "readiness_unverified",
@@ -312,6 +334,7 @@ std::string vm_label(VmStatus state, Health health) {
   if (health == Health::none || health == Health::healthy || health == Health::unchecked)
     return std::string(name_of(state));
   if (health == Health::agent_silent) return fmt::format("{}, agent silent", name_of(state));
+  if (health == Health::boot_overdue) return fmt::format("{}, boot overdue", name_of(state));
   if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
   return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
 }
@@ -346,10 +369,7 @@ Json summary_view(const Json& status) {
     detail = fmt::format("{} running, and {} online.",
                          count_text(totals.running_vms, "VM is", "VMs are"),
                          count_text(totals.online_nodes, "node is", "nodes are"));
-    if (totals.down_vms > 0) {
-      detail +=
-          fmt::format(" {} should be running.", count_text(totals.down_vms, "more VM", "more VMs"));
-    }
+    if (!totals.down_vms.empty()) detail += fmt::format(" Down: {}.", prose_list(totals.down_vms));
   }
   const Json& alarms = status.at("alarms");
   const Json& blocker = cluster.at("blocked_by");
@@ -477,6 +497,15 @@ Json filter_view(const Json& status, const VmFilter& filter) {
 
 Json reserve_view(const Json& reserve) {
   if (reserve.is_null()) return nullptr;
+  if (const std::string check = pending_check(reserve); !check.empty()) {
+    const Json none;  // hides the keys of the enclosing view
+    return {{"text", "The cluster is " + check + "."},
+            {"checking", true},
+            {"limit", none},
+            {"blocking", none},
+            {"remedy", none},
+            {"advice", none}};
+  }
   const std::size_t required = reserve.at("required");
   const std::size_t tolerated = reserve.at("tolerated");
   const auto failures = [](const Json& result) {
@@ -502,6 +531,10 @@ Json reserve_view(const Json& reserve) {
     const std::string vm = text_at(one, "vm");
     blocking.push_back(vm.empty() ? fmt::format("The result without {} is undecided.", down)
                                   : fmt::format("Without {}, {} fits on no node.", down, vm));
+  }
+  if (const Json margin = reserve.value("margin", Json());
+      !blocking.empty() && !margin.is_null() && margin.at("per_vm") != 0) {
+    blocking.push_back("The reserve keeps a margin of memory for each host and each QEMU process.");
   }
   if (const Json& nodes = reserve.at("power_loss"); !nodes.empty()) {
     text += fmt::format(" A loss of all power on {} needs an operator.", prose_list(nodes));

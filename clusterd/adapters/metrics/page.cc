@@ -139,6 +139,21 @@ void add_fault_tolerance(Page& page, const MetricsSnapshot& now) {
   for (MetricFamily* each : {&states, &rates, &pauses}) page.push_back(std::move(*each));
 }
 
+void add_recoveries(Page& page, const MetricsSnapshot& now) {
+  MetricFamily states = gauge("clusterd_vm_recovery_state",
+                              "Whether the guest has answered since its last failover; always 1.");
+  MetricFamily times = gauge("clusterd_vm_recovery_seconds",
+                             "Time until the guest was healthy in its last failover.");
+  for (const auto& vm : now.vms) {
+    if (!vm.recovery) continue;
+    add_gauge(states, {{"vm", vm.name}, {"state", yaml_value(vm.recovery->state)}}, 1);
+    if (const auto& after = vm.recovery->healthy_after) {
+      add_gauge(times, {{"vm", vm.name}}, seconds(*after));
+    }
+  }
+  for (MetricFamily* each : {&states, &times}) page.push_back(std::move(*each));
+}
+
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
   MetricFamily wanted =
       gauge("clusterd_rto_seconds", "Configured recovery time objective (RTO) of the VM.");
@@ -213,6 +228,9 @@ void add_protection(Page& page, const MetricsSnapshot& now) {
   page.push_back(single_gauge("clusterd_reserve_tolerated_failures",
                               "Number of node failures that the cluster tolerates now.",
                               now.reserve->tolerated));
+  page.push_back(single_gauge("clusterd_reserve_checking",
+                              "1 while the reserve depends on a check that has not ended.",
+                              now.reserve->checking ? 1 : 0));
   page.push_back(single_gauge("clusterd_reserve_capacity_failures",
                               "Number of node failures tolerated if only capacity counted.",
                               now.reserve->capacity_tolerated));
@@ -246,7 +264,7 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
     metric.gauge.value = static_cast<double>(count);
   }
   page.push_back(std::move(alarms));
-  add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
+  add("clusterd_failovers_in_progress", "Number of failovers whose VMs are down or booting.",
       static_cast<double>(now.failovers_in_progress));
   if (!now.last_failover) return;
   add("clusterd_last_failover_timestamp_seconds", "Start of the latest failover, as Unix time.",
@@ -489,6 +507,7 @@ Page MetricsPage::families() const {
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
   add_downtimes(page, *snapshot);
+  add_recoveries(page, *snapshot);
   add_fault_tolerance(page, *snapshot);
   add_drills(page, *snapshot);
   add_backup_families(page, snapshot->backups);

@@ -10,6 +10,8 @@
 #include "clusterd/ctl/cluster/failover_costs.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/model/api/recovery_report.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
@@ -26,14 +28,26 @@ std::string lost_node_names(const FailoverReport& record) {
   return names;
 }
 
+std::size_t count_vms(const FailoverReport& record, RecoveryState state) {
+  return static_cast<std::size_t>(
+      std::ranges::count(record.vms, state, &FailoverReport::Vm::state));
+}
+
+const char* failover_state(const FailoverReport& record) {
+  if (!record.done) return "in progress";
+  const bool is_complete = std::ranges::all_of(
+      record.vms, [](const auto& vm) { return vm.state >= RecoveryState::unrecorded; });
+  return is_complete ? "finished" : "incomplete";
+}
+
 std::string format_failover_list(const Json& list) {
   Table table({"ID", "TIME", "LOST NODES", "VMS", "FENCED", "FIRST VM UP", "LAST VM UP",
-               "GUEST AGENTS UP", "STATE"});
+               "GUEST AGENTS UP", "ALL HEALTHY", "STATE"});
   for (const FailoverReport& record : read_report<FailoverList>(list).failovers) {
     const auto phase = [&](const char* name) { return format_offset(phase_time(record, name)); };
     table.add({std::to_string(record.id), format_time(record.ring), lost_node_names(record),
                std::to_string(record.vms.size()), phase("fenced"), phase("first_active"),
-               phase("last_active"), phase("agents"), record.done ? "finished" : "in progress"});
+               phase("last_active"), phase("agents"), phase("healthy"), failover_state(record)});
   }
   return table.empty() ? "No failovers are recorded\n" : table.str();
 }
@@ -41,13 +55,18 @@ std::string format_failover_list(const Json& list) {
 // Returns the time of the failover's last event. An unfinished failover has no end, so that its
 // timeline includes the later events that show why.
 ClusterTime failover_end(const FailoverReport& record, const std::vector<NamedEvent>& events) {
-  if (!record.done) return ClusterTime{std::numeric_limits<std::int64_t>::max()};
+  if (!record.done || count_vms(record, RecoveryState::not_healthy) > 0) {
+    return ClusterTime{std::numeric_limits<std::int64_t>::max()};
+  }
   const auto finished = std::ranges::find_if(events, [&](const NamedEvent& line) {
     return line.event.at >= record.ring && line.event.kind == EventKind::failover_done;
   });
   ClusterTime end = finished == events.end() ? record.ring : finished->event.at;
   for (const FailoverPhase& phase : record.phases) {
     if (phase.at) end = std::max(end, record.ring + *phase.at);
+  }
+  for (const FailoverReport::Vm& vm : record.vms) {
+    if (vm.healthy) end = std::max(end, record.ring + *vm.healthy);
   }
   return end;
 }
@@ -66,11 +85,21 @@ std::string format_recovery_summary(const FailoverReport& record, const Failover
   if (costs.downtime) {
     return fmt::format("All VMs were running again after {}.", format_duration(*costs.downtime));
   }
-  if (!record.done) return "Not all VMs are running again yet.";
+  if (count_vms(record, RecoveryState::down) > 0) return "Not all VMs are running again yet.";
   const auto restarted =
       std::ranges::count_if(record.vms, [](const auto& vm) { return vm.active.has_value(); });
   return fmt::format("{} of {} had to be restarted on another node.", restarted,
                      count_of(record.vms.size(), "VM"));
+}
+
+// Returns a line that names the VMs, those that have not recovered first.
+std::string format_guests(const FailoverReport& record, Duration detection) {
+  std::vector<NamedRecovery> vms;
+  for (const FailoverReport::Vm& vm : record.vms) {
+    vms.push_back({vm.vm, vm.state});
+    if (vm.healthy) vms.back().healthy_after = *vm.healthy + detection;
+  }
+  return fmt::format("Guests: {}.\n", render(summarize_recoveries(std::move(vms))));
 }
 
 // Returns a line, or nothing if no phase has ended.
@@ -82,14 +111,36 @@ std::string format_longest_phase(const FailoverCosts& costs) {
 }
 
 constexpr const char* kDowntimeNote =
-    "The downtime ends when the VM runs again. Its guest needs additional time to boot.\n";
+    "The downtime ends when the VM runs again. It has recovered when its guest is healthy.\n";
+
+std::string format_healthy(const FailoverReport::Vm& vm, Duration detection) {
+  switch (vm.state) {
+    case RecoveryState::down:
+    case RecoveryState::booting:
+      return "not yet";
+    case RecoveryState::not_healthy:
+      return "not healthy";
+    case RecoveryState::lost_again:
+      return "no: lost again";
+    case RecoveryState::stopped:
+      return "no: out of service";
+    case RecoveryState::unrecorded:
+      return "not recorded";
+    case RecoveryState::unchecked:
+      return "nothing checks it";
+    case RecoveryState::healthy:
+      break;
+  }
+  return vm.healthy ? format_duration(*vm.healthy + detection) : "-";
+}
 
 Table downtime_table(const FailoverReport& record, Duration detection) {
-  Table vms({"VM", "FROM", "TO", "DOWNTIME"});
+  Table vms({"VM", "FROM", "TO", "DOWNTIME", "HEALTHY AFTER"});
   for (const FailoverReport::Vm& vm : record.vms) {
-    const char* not_restarted = record.done ? "-" : "still down";
+    const char* not_restarted = vm.state == RecoveryState::down ? "still down" : "-";
     vms.add({vm.vm, vm.from, or_dash(vm.to),
-             vm.active ? format_duration(*vm.active + detection) : not_restarted});
+             vm.active ? format_duration(*vm.active + detection) : not_restarted,
+             format_healthy(vm, detection)});
   }
   return vms;
 }
@@ -97,10 +148,11 @@ Table downtime_table(const FailoverReport& record, Duration detection) {
 std::string format_failover_details(const FailoverReport& record, const FailoverCosts& costs) {
   Table milestones({"MILESTONE", "AFTER RING CHANGE"});
   for (const auto& [name, at] : record.phases) milestones.add({name, format_offset(at)});
-  Table vms({"VM", "PLANNED", "ACTIVE", "START COMPLETED", "GUEST AGENT UP"});
+  Table vms({"VM", "PLANNED", "ACTIVE", "START COMPLETED", "GUEST AGENT UP", "HEALTHY"});
   for (const FailoverReport::Vm& vm : record.vms) {
     vms.add({vm.vm, format_offset(vm.planned), format_offset(vm.active),
-             format_offset(vm.create_returned), format_offset(vm.agent)});
+             format_offset(vm.create_returned), format_offset(vm.agent),
+             format_offset(vm.healthy)});
   }
   const std::string text =
       fmt::format("\nEpoch {}, coordinator {}\n\n{}\n{}\n{}", record.epoch.value,
@@ -114,7 +166,7 @@ int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   const auto [failovers, ring_detection] = read_report<FailoverList>(Json::parse(reply.payload));
   if (failovers.empty()) return reject(options, notice::ctl_failover_not_recorded(id));
   if (options.json) {
-    print_text(reply.payload + "\n");
+    print_json_text(reply.payload);
     return 0;
   }
   const FailoverReport& record = failovers.at(0);
@@ -145,6 +197,7 @@ std::string format_failover(const FailoverReport& record, Duration detection, co
   std::string text =
       fmt::format("Failover {}, {}: lost {}. {}\n", record.id, format_time(record.ring),
                   lost_node_names(record), format_recovery_summary(record, costs));
+  text += format_guests(record, detection);
   for (const FailoverReport::Node& lost : record.lost) text += format_lost_node(lost, record.done);
   for (const FailoverReport::Vm& vm : record.vms) {
     if (vm.migrations == 0) continue;
@@ -162,9 +215,10 @@ std::string format_failover_report(const FailoverReport& record, Duration detect
   std::string vm_names;
   for (const FailoverReport::Vm& vm : record.vms) add_to_list(vm_names, vm.vm);
   std::string text = fmt::format(
-      "# Failover {}, {}\n\nLost nodes: {}. Affected VMs: {}. {}\n\n## Duration by phase\n\n{}",
+      "# Failover {}, {}\n\nLost nodes: {}. Affected VMs: {}. {}\n\n{}\n## Duration by phase\n\n{}",
       record.id, format_time(record.ring), lost_node_names(record), vm_names,
-      format_recovery_summary(record, costs), phase_table(costs).markdown());
+      format_recovery_summary(record, costs), format_guests(record, detection),
+      phase_table(costs).markdown());
   if (!costs.phases.empty()) text += "\n" + format_longest_phase(costs);
   if (!costs.alternatives.empty()) {
     text += "\n## Possible improvements\n\n" + alternative_table(costs).markdown();

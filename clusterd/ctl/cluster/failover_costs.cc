@@ -17,19 +17,20 @@ struct PhaseLabel {
   const char* name;
   const char* depends_on;
 };
-constexpr std::array<PhaseLabel, 6> kPhaseLabels{{
+constexpr std::array<PhaseLabel, 7> kPhaseLabels{{
     {"view_installed", "membership change", "the load on the hosts"},
     {"fenced", "fencing", "the fence device, which `clusterctl fence-test` measures"},
     {"planned", "placement", "the number of VMs and placement rules"},
     {"first_active", "start of the first VM", "libvirt and the storage of the target node"},
     {"last_active", "start of the other VMs", "`parallel_starts_per_node` and the storage"},
     {"agents", "guest boot", "the guest operating systems"},
+    {"healthy", "start of the applications", "the guests and the intervals of their checks"},
 }};
 
 // Corosync's token and consensus timeouts, with the shortest token (1 s) that busy hosts tolerate.
 constexpr Duration kMinDetection{2200};
 // The time from a power loss until the power pre-check confirms it (R18): half a second until the
-// links are down, then two power queries one second apart (decision 0013).
+// links are down, then two power queries one second apart.
 constexpr Duration kPrecheckDuration{2000};
 // An alternative that saves less than this is not shown.
 constexpr Duration kMinSaving{100};

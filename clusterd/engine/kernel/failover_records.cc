@@ -3,9 +3,14 @@
 #include <algorithm>
 #include <iterator>
 #include <numeric>
+#include <utility>
+#include <variant>
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/guest_recovery.h"
+#include "clusterd/model/api/recovery_report.h"
+#include "clusterd/notices/recovery.h"
 
 namespace clusterd {
 namespace {
@@ -21,6 +26,17 @@ std::optional<Duration> satellite_detection(const ClusterState& state,
     longest = std::max(longest, failover.ring - satellite->second.suspect_since);
   }
   return longest + kSuspicionDelay + kSatelliteProbeInterval;
+}
+
+// An answer from now on belongs to the new failover of the VM.
+void hand_over_recovery(ClusterState& state, const VmId& id) {
+  for (auto& [number, earlier] : state.failovers) {
+    const auto found = earlier.vms.find(id);
+    if (found == earlier.vms.end()) continue;
+    GuestRecovery& guest = found->second.guest;
+    if (guest.is_open()) guest.state = RecoveryState::lost_again;
+    guest.due.reset();
+  }
 }
 
 }  // namespace
@@ -42,6 +58,10 @@ void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime
       if (!vm.holders.contains(host) || !should_run(vm)) continue;
       VmRecovery recovery;
       recovery.from = host;
+      if (state.feature_level >= kGuestRecoveryLevel) {
+        hand_over_recovery(state, vm_id);
+        recovery.guest.state = RecoveryState::down;
+      }
       failover.vms.try_emplace(vm_id, recovery);
       failover.names.try_emplace(vm_id, vm.name);
       failover.fenced[id] = std::nullopt;
@@ -63,32 +83,92 @@ std::size_t failover_size(const FailoverRecord& failover) {
   return size;
 }
 
-bool active_in_view(const ClusterState& state, const VmState& vm) {
-  return std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
-    return is_active(holder.second.state) && in_view(state, holder.first);
-  });
+template <class T, class... Types>
+constexpr bool kIsOneOf = (std::is_same_v<T, Types> || ...);
+
+// The VMs whose recovery an entry may advance. A failover can have thousands of VMs and several
+// entries for each, so only rare entries examine all of them.
+struct AffectedVms {
+  bool all = false;
+  std::optional<VmId> one{};
+};
+
+AffectedVms affected_vms(const Body& body) {
+  return std::visit(
+      []<class T>(const T& entry) -> AffectedVms {
+        if constexpr (requires { requires std::is_same_v<decltype(entry.vm), VmId>; }) {
+          return {false, entry.vm};
+        } else {
+          return {kIsOneOf<T, InstallView, AttachSatellite, InventoryDone, ClusterCommandEntry,
+                           SiteCommandEntry, AdvancePlan, Tick>};
+        }
+      },
+      body);
+}
+
+void follow_recovery(ClusterState& state, const FailoverRecord& failover, const VmId& id,
+                     VmRecovery& recovery) {
+  // The end of an open failover reports the answer.
+  if (!follow_guest(state, id, recovery.guest) || !failover.done) return;
+  record(state, EventKind::vm_healthy, std::nullopt, id,
+         notice::failover_late_answer(vm_name(state, id), failover.id, state.time - failover.ring));
+}
+
+void follow_recoveries(ClusterState& state, FailoverRecord& failover, const AffectedVms& affected) {
+  if (affected.all) {
+    for (auto& [id, recovery] : failover.vms) follow_recovery(state, failover, id, recovery);
+  } else if (affected.one) {
+    const auto found = failover.vms.find(*affected.one);
+    if (found != failover.vms.end()) follow_recovery(state, failover, found->first, found->second);
+  }
+}
+
+bool is_waiting_for(const ClusterState& state, const FailoverRecord& failover, const VmId& id,
+                    const GuestRecovery& guest) {
+  const RecoveryState current = guest.state_at(state.time);
+  const bool is_recorded = current != RecoveryState::unrecorded;
+  if (is_recorded && current != RecoveryState::down && current != RecoveryState::booting) {
+    return false;
+  }
+  const auto vm = state.vms.find(id);
+  if (vm == state.vms.end() || !should_run(vm->second)) return false;
+  // The failover also ends if the node returns with its VMs before it is confirmed dead.
+  return is_recorded ||
+         (vm->second.failover == failover.id && !is_active_in_view(state, vm->second));
+}
+
+Notice final_notice(const FailoverRecord& failover, ClusterTime now) {
+  if (failover.vms.empty() ||
+      failover.vms.begin()->second.guest.state == RecoveryState::unrecorded) {
+    return notice::failover_finished(failover.id);
+  }
+  std::vector<NamedRecovery> vms = recoveries_of(failover, now);
+  const bool is_complete = std::ranges::all_of(
+      vms, [](const NamedRecovery& vm) { return vm.state >= RecoveryState::unchecked; });
+  const auto& type = is_complete ? notice::failover_complete : notice::failover_incomplete;
+  return type(failover.id, summarize_recoveries(std::move(vms)));
 }
 
 }  // namespace
 
-void settle_failovers(ClusterState& state) {
-  const VmTable& vms = state.vms;
+void settle_failovers(ClusterState& state, const Body& body, bool reconfigured) {
+  const AffectedVms affected = reconfigured ? AffectedVms{true} : affected_vms(body);
+  if (affected.all || affected.one) follow_arrived_guests(state, affected.one);
   for (auto& numbered : state.failovers) {
     FailoverRecord& failover = numbered.second;
+    follow_recoveries(state, failover, affected);
     if (failover.done) continue;
     // Equal VMs start in the order of their ids, so the search from the end is usually short.
     const auto last = std::reverse_iterator(failover.vms.end());
     const bool waiting =
         std::any_of(last, std::reverse_iterator(failover.vms.begin()), [&](const auto& entry) {
-          const auto vm = vms.find(entry.first);
-          if (vm == vms.end() || vm->second.failover != failover.id) return false;
-          return should_run(vm->second) && !active_in_view(state, vm->second);
+          return is_waiting_for(state, failover, entry.first, entry.second.guest);
         });
-    // The failover also ends if the node returns with its VMs before it is confirmed dead.
     if (waiting) continue;
+    follow_recoveries(state, failover, {true});
     failover.done = true;
     record(state, EventKind::failover_done, std::nullopt, std::nullopt,
-           notice::failover_finished(failover.id));
+           final_notice(failover, state.time));
   }
 }
 

@@ -1,8 +1,9 @@
-// A failover record is opened when nodes with VMs are lost, and closed when these VMs run again.
+// A failover record is opened when nodes with VMs are lost, and closed when their guests answer.
 #pragma once
 
 #include <cstddef>
 
+#include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -17,8 +18,10 @@ inline constexpr std::size_t kFailoverEntry = 128;
 void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime ring,
                    NodeId planner);
 
-// Closes each record whose VMs are all active again or no longer supposed to run.
-void settle_failovers(ClusterState& state);
+// Notes which guests of failovers and of recovery plans have answered after the entry `body`.
+// Closes each record in which no VM that should run is down, or silent within its boot_grace. The
+// coordinator's Tick bounds the delay after that time. A later answer is still noted.
+void settle_failovers(ClusterState& state, const Body& body, bool reconfigured);
 
 // Removes the oldest records until at most kFailoverLimit remain and all but the newest fit into
 // kOldFailoversAllowance.

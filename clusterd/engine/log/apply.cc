@@ -40,6 +40,7 @@
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
+#include "clusterd/engine/vm/lifecycle/apply_guest.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
@@ -185,7 +186,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
     if (!rejection) record_disk_files(state, context.sender, *checked);
   }
   settle_secondaries(state);
-  settle_failovers(state);
+  settle_failovers(state, entry.message.body, reconfigured);
   settle_mirrors(state, entry.message.body, reconfigured);
   // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs
   // too.

@@ -41,6 +41,7 @@ VM = """\
     disks: {{ vda: {{ image: {image} }} }}
     networks: {{ eth0: {{ bridge: {bridge}, address: {address}/24 }} }}
     placement: {{ prefer: [{home}] }}
+    health: {{ probes: [{{ name: web, http: {{ port: 80, path: /healthz }} }}] }}
 """
 WITNESS_MESSAGES = {
     "appeared": "QEMU process of {name} started on {node} (pid {pid})",
@@ -83,6 +84,10 @@ class Timeline:
         self._begin = time.monotonic()
         self._client_lines = set()
         self.outages = {}  # VM -> the seconds of its last outage that has ended
+        self.finished = False  # the history has the end of a failover
+
+    def seconds_at(self, unix_ms):
+        return unix_ms / 1000 - self._wall
 
     def print_new(self):
         lines = [*self._new_history(), *self._new_witness_events(), *self._new_outages()]
@@ -92,8 +97,9 @@ class Timeline:
     def _new_history(self):
         for event in events(self._cluster, VIA, self._sequence):
             self._sequence = event["sequence"]
+            self.finished = self.finished or event["kind"] == "failover_done"
             if not select([event], "view_installed"):  # `history` shows these only with --verbose
-                yield event["at_ms"] / 1000 - self._wall, "history", event["message"]
+                yield self.seconds_at(event["at_ms"]), "history", event["message"]
 
     def _new_witness_events(self):
         for event in self._witness.events()[self._witnessed:]:
@@ -143,13 +149,14 @@ def run_demo(options):
     set_up(cluster)
     with WitnessProcess(cluster) as witness:
         show_declaration(cluster)
-        show_failover(cluster, witness)
+        _, answered = show_failover(cluster, witness)
         show_return(cluster)
     show_witness(witness)
     if options.keep:
         offer_console(cluster)
     else:
         print("Removing the cluster. Run the demo with --keep to explore it and its web console.")
+    show_answer(answered)
 
 
 def set_up(cluster):
@@ -183,7 +190,8 @@ def show_declaration(cluster):
 
 
 def show_failover(cluster, witness):
-    """Cuts the power of LOST. Returns the seconds for which the client has lost AFFECTED."""
+    """Cuts the power of LOST. Returns the seconds for which the client has lost AFFECTED, and
+    those from the power cut until its web server has passed its check."""
     with Client(cluster, HOMES) as client:
         announce(f"Cutting the power of {LOST}, which runs {AFFECTED}. Only its BMC keeps running")
         print(LEGEND, flush=True)
@@ -192,14 +200,23 @@ def show_failover(cluster, witness):
 
         def recovered():
             timeline.print_new()
-            return AFFECTED in timeline.outages and client.silence(AFFECTED) < PING_GAP
+            return (timeline.finished and AFFECTED in timeline.outages
+                    and client.silence(AFFECTED) < PING_GAP)
         wait_until(recovered, DEADLINE, f"the client reaches {AFFECTED} again", 0.3)
-    announce(f"{AFFECTED} is running again, and the cluster could survive another failure")
+    failover = cluster.ctl(VIA, "failover", "list", "--json")["failovers"][-1]
+    guest, = failover["vms"]
+    if guest["state"] != "healthy":
+        raise LabError(f"the web server of {AFFECTED} has not answered: {guest['state']}")
+    announce(f"{AFFECTED} has recovered, and the cluster could survive another failure")
     wait_ready(cluster, set(cluster.nodes) - {LOST})
     show_command(cluster, "status")
-    failover = cluster.ctl(VIA, "failover", "list", "--json")["failovers"][-1]
     show_command(cluster, "failover", "show", str(failover["id"]))
-    return timeline.outages[AFFECTED]
+    answered = timeline.seconds_at(failover["ring_at_ms"] + guest["healthy_ms"])
+    return timeline.outages[AFFECTED], answered
+
+
+def show_answer(seconds):
+    announce(f"The web server of {AFFECTED} answered its check {seconds:.1f} s after the power cut")
 
 
 def show_return(cluster):

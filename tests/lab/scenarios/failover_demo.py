@@ -60,9 +60,14 @@ def run_demo(scenario, witness, watch):
     demo.show_declaration(cluster)
     require_quiet(cluster)
     watch.expect(*NODE_FAILURE)
-    outage = demo.show_failover(cluster, witness)
+    outage, answered = demo.show_failover(cluster, witness)
     scenario.measured("the client's outage", outage)
     expect(outage > cluster.topology.token, "the client has lost the guest until the failover")
+    demo.show_answer(answered)
+    started, = [event["t"] for event in witness.events("appeared", name=demo.AFFECTED)
+                if event["node"] == demo.SPARE]
+    ended = witness.events("vanished", name=demo.AFFECTED)[0]["t"]
+    expect(answered > started - ended + 1, "the web server has answered after its guest has booted")
     reserve = view.status(cluster, demo.VIA)["cluster"]["reserve"]
     expect(reserve["tolerated"] >= reserve["required"] > 0, f"the reserve remains: {reserve}")
     codes = [cause["code"] for cause in watch.sample()]

@@ -22,21 +22,25 @@ FailoverReport recovered() {
        "lost": [{"node": "n1", "fenced_ms": 7000, "confirmation": {"message": "CONFIRMATION"},
                  "found_off_ms": null, "cut_off": null}],
        "vms": [{"vm": "a", "from": "n1", "to": "n4", "planned_ms": 7010, "active_ms": 9000,
-                "create_returned_ms": 9000, "agent_ms": null, "room_migrations": 0},
+                "create_returned_ms": 9000, "agent_ms": null, "room_migrations": 0,
+                "state": "unchecked", "healthy_ms": null},
                {"vm": "b", "from": "n1", "to": "n4", "planned_ms": 9010, "active_ms": 12000,
-                "create_returned_ms": 12000, "agent_ms": null, "room_migrations": 0}],
+                "create_returned_ms": 12000, "agent_ms": null, "room_migrations": 0,
+                "state": "unchecked", "healthy_ms": null}],
        "phases_ms": {"ring": 0, "view_installed": 12, "fenced": 7000, "planned": 9010,
                      "first_active": 9000, "last_active": 12000, "create_returned": 12000,
-                     "agents": null}}]})");
+                     "agents": null, "healthy": null}}]})");
   return read_report<FailoverList>(list).failovers.at(0);
 }
 
 // n1 is not confirmed dead, and no VM was started.
 FailoverReport unconfirmed(bool done) {
+  const RecoveryState state = done ? RecoveryState::unchecked : RecoveryState::down;
   return {.ring = recovered().ring,
           .done = done,
           .lost = {{.node = "n1"}},
-          .vms = {{.vm = "a", .from = "n1"}, {.vm = "b", .from = "n1"}}};
+          .vms = {{.vm = "a", .from = "n1", .state = state},
+                  {.vm = "b", .from = "n1", .state = state}}};
 }
 
 Json fencing_config() {
@@ -100,7 +104,7 @@ TEST_CASE("failover: the text and the Markdown report show the same confirmation
 TEST_CASE("failover: the normal text has only the table of VMs, and no internal names") {
   const std::string text = plain_text(recovered());
   CHECK(text.find("\n\n") == text.rfind("\n\n"));
-  CHECK_THAT(text, Catch::Contains("14.1 s\n") && Catch::Contains("17.1 s\n"));
+  CHECK_THAT(text, Catch::Contains("14.1 s ") && Catch::Contains("17.1 s "));
   for (const char* internal : {"view_installed", "n2"}) {
     CHECK_THAT(text, !Catch::Contains(internal));
     CHECK_THAT(plain_text(recovered(), true), Catch::Contains(internal));
@@ -120,7 +124,7 @@ TEST_CASE("failover: the report of an unfinished failover includes all later eve
       event_at(1'090'000, EventKind::fence_failed, "FENCE FAILED")};
   CHECK_THAT(markdown_text(unconfirmed(false), events),
              Catch::Contains(format_lost_node(unconfirmed(false).lost.at(0), false)) &&
-                 Catch::Contains("| a | n1 | - | still down |\n") &&
+                 Catch::Contains("| a | n1 | - | still down | not yet |\n") &&
                  Catch::Contains("- 90 s: FENCE FAILED\n"));
 }
 
@@ -135,6 +139,18 @@ TEST_CASE("failover: the report ends when the node rejoins without having been c
              Catch::Contains("0 of 2 VMs") && Catch::Contains(rejoined) &&
                  Catch::Contains("- 4 s: JOINED\n") && !Catch::Contains("UNRELATED"));
   CHECK_THAT(plain_text(unconfirmed(true)), Catch::Contains(rejoined));
+}
+
+TEST_CASE("failover: each VM has the time of its answer, and a silent one extends the report") {
+  FailoverReport record = recovered();
+  record.vms[0].state = RecoveryState::healthy;
+  record.vms[0].healthy = Duration(30'000);
+  record.vms[1].state = RecoveryState::not_healthy;
+  CHECK_THAT(plain_text(record), Catch::Contains("1 of 2 VMs") && Catch::Contains(" 35.1 s\n"));
+  CHECK_THAT(markdown_text(record, {event_at(1'900'000, EventKind::alarm, "LATER")}),
+             Catch::Contains("| a | n1 | n4 | 14.1 s | 35.1 s |\n") &&
+                 Catch::Contains("| b | n1 | n4 | 17.1 s | not healthy |\n") &&
+                 Catch::Contains("LATER"));
 }
 
 TEST_CASE("history: a line has the time in the format of --since, and the user of a command") {

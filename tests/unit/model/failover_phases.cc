@@ -40,21 +40,21 @@ TEST_CASE("failover phases: a phase is reached when its last node or VM reaches 
   first.active = at(900);
   CHECK(phases(record) ==
         "view_installed 10, fenced -, planned -, first_active 900, last_active -, "
-        "create_returned -, agents -");
+        "create_returned -, agents -, healthy -");
   record.fenced[NodeId(2)] = at(200);
   second = VmRecovery{{}, {}, at(450), at(800), at(850), at(5000)};
   first.create_returned = at(950);
   first.agent = at(4000);
   CHECK(phases(record) ==
         "view_installed 10, fenced 300, planned 450, first_active 800, "
-        "last_active 900, create_returned 950, agents 5000");
+        "last_active 900, create_returned 950, agents 5000, healthy -");
 }
 
 TEST_CASE("failover phases: a record without nodes and VMs reaches no later phase") {
   FailoverRecord record;
   CHECK(phases(record) ==
         "view_installed 0, fenced -, planned -, first_active -, last_active -, "
-        "create_returned -, agents -");
+        "create_returned -, agents -, healthy -");
 }
 
 }  // namespace failover_phases_test

@@ -13,7 +13,7 @@ Json reason(const std::string& code, Json args = Json::object()) {
 }
 
 Json vm(const std::string& name, const std::string& state, const Json& why = nullptr) {
-  return {{"name", name},     {"state", state}, {"node", "n1"},
+  return {{"name", name},     {"state", state}, {"node", "n1"},        {"recovery", nullptr},
           {"health", "none"}, {"reason", why},  {"desired", "running"}};
 }
 

@@ -9,6 +9,7 @@
 #include "clusterd/engine/admin/status/drill_status.h"
 #include "clusterd/engine/admin/status/guest_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
+#include "clusterd/engine/admin/status/recovery_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/admin/status/vm_status.h"
 #include "clusterd/engine/admin/tasks/task_status.h"
@@ -50,6 +51,7 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
   VmOutlook outlook(state, now);
   const Downtime downtime(state, local.detection);
   const ReadyNodes ready_nodes(state, now);
+  const auto recoveries = report_recoveries(state, local.detection);
   std::set<std::string> overdue;
   for (const auto& [id, vm] : state.vms) {
     VmReport& added = report.vms.emplace_back(report_vm(state, local, id, outlook, now));
@@ -57,6 +59,8 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
     added.downtime = downtime.predicted(vm, id);
     added.readiness = ready_nodes.summary(vm);
     added.measured_downtime = downtime.measured(id, now);
+    // An outdated replica cannot tell whether a guest has answered since.
+    if (local.active && recoveries.contains(id)) added.recovery = recoveries.at(id);
     if (added.state == VmStatus::pending && is_start_overdue(state, id, outlook, now)) {
       overdue.insert(vm.name);
     }
@@ -131,6 +135,8 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
     candidate.reason = describe(*doubt);
   } else if (readiness_on(vm, node) != Readiness::ready) {
     candidate.reason = notice::explain_not_verified(describe_problems(state, vm, node));
+  } else if (vm.readiness.validating.contains(node)) {
+    candidate.reason = notice::checking_vm(vm.name, candidate.node);
   } else if (const auto avoided =
                  check_constraints(state, id, node, now, NodePurpose::start, Fit::fit)) {
     candidate.reason = describe(*avoided);

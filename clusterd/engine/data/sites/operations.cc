@@ -21,6 +21,7 @@
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
+#include "clusterd/notices/recovery.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
@@ -95,6 +96,15 @@ std::vector<std::string> members_to_start(const ClusterState& state, const PlanS
   });
 }
 
+// Returns the members that the open operation has started, and whose guests are in this state.
+std::vector<std::string> arrived_members(const ClusterState& state, const PlanState& plan,
+                                         RecoveryState wanted, ClusterTime now) {
+  return members_where(state, plan, [&](const VmId& id, const PlanMember& member) {
+    return has_arrived_with(member, *plan.operation) && member.guest.state_at(now) == wanted &&
+           state.vms.contains(id) && active_on(state.vms.at(id));
+  });
+}
+
 std::vector<std::string> members_to_activate(const ClusterState& state, const PlanState& plan) {
   return members_where(state, plan, [](const VmId&, const PlanMember& member) {
     return member.disks == DiskRole::activating;
@@ -129,11 +139,21 @@ PlanStep starting_step(const ClusterState& state, const PlanState& plan, Cluster
     if (!hopeless && now < plan.operation->phase_since + kSiteStartTimeout) return {};
     return EndSiteOperation{notice::plan_vms_not_started(abbreviated_list(std::move(waiting)))};
   }
+  if (now < plan.operation->phase_since + kSiteStartTimeout &&
+      !arrived_members(state, plan, RecoveryState::booting, now).empty()) {
+    return {};
+  }
   auto missing = members_where(state, plan, [](const VmId&, const PlanMember& member) {
     return member.disks != DiskRole::live;
   });
-  if (missing.empty()) return EndSiteOperation{};
-  return EndSiteOperation{notice::plan_vms_not_recovered(abbreviated_list(std::move(missing)))};
+  if (!missing.empty()) {
+    return EndSiteOperation{notice::plan_vms_not_recovered(abbreviated_list(std::move(missing)))};
+  }
+  auto silent = members_where(state, plan, [&](const VmId&, const PlanMember& member) {
+    return has_arrived_with(member, *plan.operation) && member.guest.is_open();
+  });
+  if (silent.empty()) return EndSiteOperation{};
+  return EndSiteOperation{notice::plan_guests_silent(abbreviated_list(std::move(silent)))};
 }
 
 PlanStep next_step(const ClusterState& state, const std::string& name, ClusterTime now) {
@@ -222,6 +242,9 @@ SitePlan plan_sites(const ClusterState& state, ClusterTime now) {
     } else if (plan.operation && plan.operation->phase == SitePhase::starting) {
       const ClusterTime limit = plan.operation->phase_since + kSiteStartTimeout;
       if (limit > now) keep_earliest(due.next, limit);
+      for (const auto& [id, member] : plan.vms) {
+        if (member.guest.due > now) keep_earliest(due.next, *member.guest.due);
+      }
     }
   }
   return due;
@@ -319,7 +342,10 @@ std::vector<std::string> pending_members(const ClusterState& state, const std::s
     case SitePhase::starting:
       break;
   }
-  return members_to_start(state, plan);
+  std::vector<std::string> names = members_to_start(state, plan);
+  const auto booting = arrived_members(state, plan, RecoveryState::booting, state.time);
+  names.insert(names.end(), booting.begin(), booting.end());
+  return names;
 }
 
 Notice operation_progress(const ClusterState& state, const std::string& name) {
@@ -342,7 +368,12 @@ Notice operation_progress(const ClusterState& state, const std::string& name) {
     case SitePhase::starting:
       break;
   }
-  return notice::progress_site_starting(vms);
+  const auto booting = arrived_members(state, plan, RecoveryState::booting, state.time);
+  if (booting.empty()) return notice::progress_site_starting(vms);
+  const auto down = members_to_start(state, plan);
+  if (down.empty()) return notice::progress_site_booting(vms);
+  return notice::progress_site_starting_and_booting(abbreviated_list(down),
+                                                    abbreviated_list(booting));
 }
 
 std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body) {

@@ -10,7 +10,7 @@
 
 namespace clusterd {
 
-// An operation stops waiting for its VMs to start after this time.
+// An operation stops waiting for its VMs to start and to answer after this time.
 inline constexpr Duration kSiteStartTimeout = std::chrono::minutes(15);
 
 struct SitePlan {

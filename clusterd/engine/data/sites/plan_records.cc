@@ -5,12 +5,39 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/guest_recovery.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/model/api/recovery_report.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/notices/recovery.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
+namespace {
+
+// Returns whether the guests that `operation` has brought here have answered, if there are any.
+std::optional<Notice> describe_arrivals(const ClusterState& state, const std::string& name,
+                                        const SiteOperation& operation) {
+  if (operation.phase != SitePhase::starting) return std::nullopt;
+  std::vector<NamedRecovery> vms;
+  for (const auto& [id, member] : state.sites.plans.at(name).vms) {
+    if (!has_arrived_with(member, operation)) continue;
+    NamedRecovery& vm = vms.emplace_back();
+    vm = {vm_name(state, id), member.guest.state_at(state.time)};
+    if (member.guest.healthy) vm.healthy_after = *member.guest.healthy - member.moved_at;
+  }
+  if (vms.empty()) return std::nullopt;
+  return notice::plan_recoveries(name, summarize_recoveries(std::move(vms)));
+}
+
+}  // namespace
+
+bool has_arrived_with(const PlanMember& member, const SiteOperation& operation) {
+  const GuestRecovery& guest = member.guest;
+  if (guest.state == RecoveryState::unrecorded) return false;
+  return guest.is_open() || guest.healthy.value_or(member.moved_at) >= operation.since;
+}
 
 bool is_answered(const PeerState& peer) {
   return peer.view && peer.view->answers == peer.question;
@@ -91,9 +118,13 @@ void end_operation(ClusterState& state, const std::string& name, std::optional<N
   const std::string kind = operation_name(ended.kind);
   const Notice result = failure ? notice::plan_operation_failed(kind, name, *failure)
                                 : notice::plan_operation_done(kind, name);
-  record_site_event(state, result);
+  std::vector<Notice> notices{result};
+  if (auto arrivals = describe_arrivals(state, name, ended)) {
+    notices.push_back(std::move(*arrivals));
+  }
+  for (const Notice& line : notices) record_site_event(state, line);
   const TaskOutcome unfinished = cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
-  report_result(state, ended.task, failure ? unfinished : TaskOutcome::succeeded, {result});
+  report_result(state, ended.task, failure ? unfinished : TaskOutcome::succeeded, notices);
   if (failure && ended.request) plan.refused = ended.request;
   plan.last = EndedSiteOperation{ended.id, ended.kind, ended.since, state.time, std::move(failure)};
 }
@@ -111,6 +142,7 @@ void make_live(ClusterState& state, PlanState& plan, const VmId& id) {
   vm.restart_requested = false;
   vm.failures = FailureRecord{};
   vm.disks.changed_blocks.clear();  // it lacks the writes of the receiving node (V6)
+  await_arrived_guest(state, plan, id);
 }
 
 }  // namespace clusterd

@@ -33,6 +33,10 @@ void note_confirmation(const ClusterState& state, PlanState& plan, const PlanVie
 // other site's member, or nullptr. A new replica would discard its recovery points.
 [[nodiscard]] bool is_only_copy(const PlanMember& member, const PlanVm* theirs);
 
+// Returns whether `operation` follows the member's guest: it has made its disks live, or the guest
+// had not answered since an earlier operation did.
+[[nodiscard]] bool has_arrived_with(const PlanMember& member, const SiteOperation& operation);
+
 // Returns PlanMember::live_disks for a VM whose disks are still live.
 [[nodiscard]] std::set<std::string> live_disks_of(const ClusterState& state, const VmId& id);
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
@@ -186,12 +187,12 @@ Duration Downtime::until_started(const VmId& id, NodeId lost, int depth) const {
   return wait + start(id);
 }
 
-// Like until_started(), but a VM with health checks is up only when its guest agent responds.
+// Like until_started(), but a VM that is checked is up only when its guest agent responds.
 Duration Downtime::until_up(const VmId& id, NodeId lost, int depth) const {
   if (const auto known = up_.find({id, depth}); known != up_.end()) return known->second;
   Duration up = until_started(id, lost, depth);
   const auto boot = boots_.find(id);
-  const bool checked = health_policy(state_, state_.vms.at(id)) != nullptr;
+  const bool checked = guest_evidence(state_, state_.vms.at(id)) != GuestEvidence::unchecked;
   if (checked && boot != boots_.end()) up += std::max(boot->second - start(id), Duration(0));
   up_[{id, depth}] = up;
   return up;

@@ -143,6 +143,8 @@ MetricsSnapshot snapshot() {
   now.undeclared = {{"n2", "stranger"}};
   now.vms.at(1).start_blocked = StartError::image_locked;
   now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};
+  now.vms.at(0).recovery = {1, "", RecoveryState::healthy, Duration(21500)};
+  now.vms.at(1).recovery = {1, "", RecoveryState::down};
   now.vms.at(0).firmware = FirmwareStatus::replicated;
   now.vms.at(0).fault_tolerance = {FaultToleranceState::protected_, "n2", {}, 300, 48};
   now.backups = backups();
@@ -249,6 +251,8 @@ TEST_CASE("metrics: a scrape with every metric passes promtool") {
            "clusterd_rto_seconds{vm=\"web1\"} 60",
            "clusterd_rto_predicted_seconds{vm=\"web1\"} 8.5",
            "clusterd_rto_measured_seconds{vm=\"web1\"} 7.25",
+           "clusterd_vm_recovery_seconds{vm=\"web1\"} 21.5",
+           "clusterd_vm_recovery_state{vm=\"db1\",state=\"down\"} 1",
            "clusterd_node_memory_used_bytes{node=\"n1\"} 17179869184",
            "clusterd_fence_device_up{node=\"n1\",device=\"bmc-n1\"} 1",
            "clusterd_storage_heartbeat_duration_seconds_sum{storage=\"san-a\"} 0.003",
