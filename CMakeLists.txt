@@ -57,7 +57,7 @@ find_package(nlohmann_json REQUIRED)
 find_package(CLI11 REQUIRED)
 find_package(fmt 9 REQUIRED)
 
-# --- Layers. docs/explanation/architecture.md describes them, and tests/lint checks the includes. -
+# --- Layers. docs/design/architecture.md describes them, and tests/lint checks the includes. ------
 
 set(edge base model notices ports) # available to every adapter, resource agent and fencing agent
 

@@ -20,7 +20,7 @@ from mkdocs.structure.toc import get_toc
 INDEX = "docs/README.md"
 MANUALS = "docs/reference/man/"
 # The navigation has all pages of these folders, wherever the index links to one of them.
-COLLECTIONS = ("docs/runbooks", "docs/decisions", "docs/reference/man")
+COLLECTIONS = ("docs/runbooks", "docs/design", "docs/reference/man")
 MARKDOWN = MarkdownIt().enable("table").use(deflist_plugin).use(anchors_plugin, max_level=6)
 
 log = logging.getLogger("mkdocs.clusterd")

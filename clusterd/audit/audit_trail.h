@@ -1,4 +1,5 @@
-// AuditTrail: records the privileged requests that this node receives (decision 0106).
+// AuditTrail: records the privileged requests that this node receives
+// (docs/design/access.md#the-audit-trail).
 //
 // Any thread may call it, unless noted otherwise, and no call blocks. A worker does all I/O. All
 // callbacks run on the main loop.

@@ -1,5 +1,6 @@
-// ConfigArchive: keeps the configurations that this node has applied on its disk (decision 0106).
-// Only the main loop may call it. A worker does all encoding and I/O.
+// ConfigArchive: keeps the configurations that this node has applied on its disk
+// (docs/design/access.md#the-audit-trail). Only the main loop may call it. A worker does all
+// encoding and I/O.
 #pragma once
 
 #include <functional>

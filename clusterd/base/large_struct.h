@@ -1,8 +1,8 @@
 // Compiles the constructors, assignments, destructor and comparison of a large struct once.
 //
 // The implicit ones are inline, so every translation unit that copies or destroys the struct would
-// compile them for all types below it (decision 0116). A struct with these declarations is not an
-// aggregate, so it has no designated initializers.
+// compile them for all types below it (docs/design/code.md#build-time). A struct with these
+// declarations is not an aggregate, so it has no designated initializers.
 #pragma once
 
 // Declares the members. It belongs in the struct, after its data members.

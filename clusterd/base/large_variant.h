@@ -1,9 +1,9 @@
 // LargeVariant: a std::variant whose constructors, assignments and destructor are compiled once.
 //
 // For a std::variant with dozens of alternatives, every translation unit that creates, copies or
-// destroys one compiles thousands of functions (decision 0116). This class only declares those
-// operations. std::visit, std::get_if and the other accessors work as for its base, so a visitor
-// that omits an alternative still does not compile.
+// destroys one compiles thousands of functions (docs/design/code.md#build-time). This class only
+// declares those operations. std::visit, std::get_if and the other accessors work as for its base,
+// so a visitor that omits an alternative still does not compile.
 //
 //     struct ShapeTypes { using Variant = std::variant<Circle, Square>; };
 //     using Shape = LargeVariant<ShapeTypes>;

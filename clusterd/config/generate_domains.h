@@ -1,5 +1,5 @@
 // Completes the VMs that are declared without XML, so that the cluster can store them like any
-// other VM (decision 0136).
+// other VM (docs/design/configuration.md#generated-xml).
 #pragma once
 
 #include <set>

@@ -1,5 +1,6 @@
-// ConsoleService: the graphical consoles of this node's users (decision 0113). It connects each to
-// the VM's node, and ends it when its user could no longer open it. Main loop only.
+// ConsoleService: the graphical consoles of this node's users (docs/design/console.md#screens). It
+// connects each to the VM's node, and ends it when its user could no longer open it. Main loop
+// only.
 #pragma once
 
 #include <map>

@@ -1,5 +1,6 @@
-// LoadApi: the load of the last hour in the HTTP API (decision 0146). Each node records its own
-// host and domains, so a request for a VM queries all nodes, over the port of the consoles.
+// LoadApi: the load of the last hour in the HTTP API (docs/design/console.md#load-graphs). Each
+// node records its own host and domains, so a request for a VM queries all nodes, over the port of
+// the consoles.
 #pragma once
 
 #include <map>

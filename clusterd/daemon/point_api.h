@@ -1,4 +1,4 @@
-// PointApi: the restore points in the HTTP API (decision 0140).
+// PointApi: the restore points in the HTTP API (docs/design/console.md#the-api).
 //
 // The cluster state does not list the points, so clusterd-mover reads them from the repositories.
 // Each repository has its own queue, in which one listing runs at a time, and later requests reuse

@@ -1,4 +1,5 @@
-// VmDataWorkers: implements web::VmData on threads of its own (decision 0142). Main loop only.
+// VmDataWorkers: implements web::VmData on threads of its own (docs/design/console.md#actions).
+// Main loop only.
 #pragma once
 
 #include <atomic>

@@ -1,5 +1,5 @@
 // The filter for every domain XML from outside the cluster: that of a restore point, of a standby
-// VM and of a test copy (docs/decisions/0079).
+// VM and of a test copy (docs/design/sites.md#foreign-declarations).
 //
 // The filter builds a new domain from a list of allowed elements, which describe virtual hardware
 // or restrict the guest. It takes no resource of the host from its input: a HostBindings supplies

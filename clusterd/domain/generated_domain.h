@@ -1,4 +1,5 @@
-// Generates the domain XML of a VM that is declared in YAML alone (decision 0136).
+// Generates the domain XML of a VM that is declared in YAML alone
+// (docs/design/configuration.md#generated-xml).
 //
 // The result is the hardware that guests see, so it must not change between releases for the same
 // input. Every device has a fixed address, which depends only on its name.

@@ -1,5 +1,5 @@
-// Warnings that an operator has accepted for a time (decision 0145). They affect only what the
-// status reports, and never what the cluster does.
+// Warnings that an operator has accepted for a time (docs/design/interfaces.md#acknowledgements).
+// They affect only what the status reports, and never what the cluster does.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,6 @@
-// The tokens of the HTTP API and the users of the web console (docs/decisions/0105). They are
-// replicated but are not configuration, so no export contains them and no rollback restores them.
+// The tokens of the HTTP API and the users of the web console
+// (docs/design/access.md#roles-and-credentials). They are replicated but are not configuration, so
+// no export contains them and no rollback restores them.
 #pragma once
 
 #include <cstddef>

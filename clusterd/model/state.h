@@ -88,7 +88,7 @@ struct NodeState {
   ClusterTime storage_recovered_at;
   std::optional<AnnouncedExit> announced_exit;
   // The node was added, or its daemon was stopped cleanly, and it has until then to come online.
-  // Only reports use this (decision 0149).
+  // Only reports use this (docs/design/interfaces.md#changes-in-progress).
   std::optional<ClusterTime> expected_until;
   NodeProofs proofs;
   std::optional<DrillFence> drill_fence;  // see drill_fence_of()

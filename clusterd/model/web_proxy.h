@@ -1,4 +1,5 @@
-// Single sign-on: a reverse proxy that this node trusts to name its users (docs/decisions/0143).
+// Single sign-on: a reverse proxy that this node trusts to name its users
+// (docs/design/access.md#single-sign-on).
 #pragma once
 
 #include <map>

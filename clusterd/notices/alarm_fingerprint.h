@@ -1,5 +1,5 @@
 // A fingerprint records the extent of a problem, so that a later state can be recognized as worse
-// than the one that an operator has acknowledged (decision 0145).
+// than the one that an operator has acknowledged (docs/design/interfaces.md#acknowledgements).
 #pragma once
 
 #include <optional>

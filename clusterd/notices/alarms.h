@@ -1,6 +1,6 @@
 // The table of alarms: the severity, the runbook, the remedy and the cause of everything that can
 // be wrong. The status, the metrics, the alerts, Alertmanager's inhibit rules, `clusterctl health`
-// and the web console all follow from it (decision 0141).
+// and the web console all follow from it (docs/design/interfaces.md#grouped-alarms).
 #pragma once
 
 #include <cstdint>

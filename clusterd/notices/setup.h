@@ -123,7 +123,7 @@ CLUSTERD_NOTICE(setup_satellite_skipped, (node),
                 "The satellite {node} is confirmed dead, and is skipped. When its host runs again, "
                 "bring it up to date with `clusterctl node add {node} --satellite`");
 
-// ---- Watchdogs (decision 0124) ----
+// ---- Watchdogs (docs/design/watchdogs.md#arming-by-default) ----
 
 CLUSTERD_NOTICE(setup_watchdog_missing, (node),
                 "{node} has no hardware watchdog; softdog and ipmi_watchdog do not count. Enable "

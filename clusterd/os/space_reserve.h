@@ -1,5 +1,6 @@
 // SpaceReserve: disk space that clusterd holds in advance, so that it can still write what a
-// recovery needs after another program has filled the file system (decision 0121).
+// recovery needs after another program has filled the file system
+// (docs/design/log.md#reserved-disk-space).
 //
 // The reserve consists of small files, its slices, in DIRECTORY/reserve. Deleting one frees blocks
 // and an inode, and needs no lock, so any thread of the daemon and the libvirt hook can draw on it.

@@ -1,5 +1,6 @@
-// Audit: adds the events of a front end to this node's audit trail (decision 0106). The requests
-// that it passes to a RequestGateway are recorded there.
+// Audit: adds the events of a front end to this node's audit trail
+// (docs/design/access.md#the-audit-trail). The requests that it passes to a RequestGateway are
+// recorded there.
 //
 // Any thread may call these functions. None of them blocks or fails: the implementation raises an
 // alarm if it cannot write.

@@ -1,4 +1,5 @@
-// RingMonitor determines whether Corosync delivers messages, including large ones (decision 0080).
+// RingMonitor determines whether Corosync delivers messages, including large ones
+// (docs/design/links.md#probes-of-the-ring).
 //
 // Corosync reports nothing when a ring stops delivering or a new ring cannot finish its
 // synchronization. Every daemon therefore multicasts a probe at a fixed interval. Probes

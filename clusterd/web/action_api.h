@@ -1,5 +1,5 @@
-// ActionApi: serves logins and actions (decisions 0107 and 0143). It authenticates the client; the
-// gateway authorizes and audits each command.
+// ActionApi: serves logins and actions (docs/design/access.md#sessions). It authenticates the
+// client; the gateway authorizes and audits each command.
 #pragma once
 
 #include <cstdint>

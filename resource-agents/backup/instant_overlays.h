@@ -1,5 +1,5 @@
 // InstantOverlays: the overlays of one instant restore, which have all writes of its guest until
-// they are merged into the real disks (decision 0049).
+// they are merged into the real disks (docs/design/backups.md#instant-restores).
 //
 // While an overlay exists, it is the truth about its disk. It is removed after the merge, before
 // the guest writes again. A missing overlay counts as merged only on the node that has recorded

@@ -1,5 +1,5 @@
 // The restore job: a whole restore, a rollback, or one of the two steps of an instant restore
-// (model/data/restore.h and decision 0049).
+// (model/data/restore.h and docs/design/backups.md#instant-restores).
 #pragma once
 
 #include "clusterd/model/data/backup.h"

@@ -1,5 +1,5 @@
 // StagedDisk: a file beside a disk file that receives a restore point, so that the disk stays as it
-// is until all data has arrived (decision 0077). Every call can block on the storage.
+// is until all data has arrived (D8). Every call can block on the storage.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Implements PairDriver with QEMU's COLO in its periodic mode (docs/decisions/0156).
+// Implements PairDriver with QEMU's COLO in its periodic mode
+// (docs/design/fault-tolerance.md#colo).
 #pragma once
 
 #include <functional>

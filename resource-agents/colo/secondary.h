@@ -1,5 +1,5 @@
 // The transitions of a secondary. Each function blocks, can throw Failure, and requires that the
-// monitor is connected. docs/decisions/0156 explains the sequence of the commands.
+// monitor is connected. docs/design/fault-tolerance.md#colo explains the sequence of the commands.
 #pragma once
 
 #include <string>

@@ -1,5 +1,6 @@
-// LoadHistory keeps the load of the last hour of this host and of its domains, in memory (decision
-// 0146). A domain takes 6 KiB. All times are those of one monotonic clock. Thread-safe.
+// LoadHistory keeps the load of the last hour of this host and of its domains, in memory
+// (docs/design/console.md#load-graphs). A domain takes 6 KiB. All times are those of one monotonic
+// clock. Thread-safe.
 #pragma once
 
 #include <array>

@@ -1,7 +1,7 @@
 // AddressFilter: decides which of the addresses that a guest agent reports may be probed.
 //
 // The guest controls these addresses, and the host can reach networks that the guest cannot
-// (decision 0032). The filter is used on the reactor's thread.
+// (docs/design/health.md#guest-addresses). The filter is used on the reactor's thread.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,5 @@
 // Checks the files and block devices of a VM, and identifies the storage below a writable disk
-// (docs/decisions/0040). Every call may block for as long as a mount hangs. No call opens a disk
-// for writing.
+// (R33). Every call may block for as long as a mount hangs. No call opens a disk for writing.
 #pragma once
 
 #include <sys/types.h>

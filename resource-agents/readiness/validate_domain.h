@@ -1,4 +1,5 @@
-// Has libvirt validate a domain's XML without defining or starting the domain (decision 0126).
+// Has libvirt validate a domain's XML without defining or starting the domain
+// (docs/design/devices.md#forecasts).
 #pragma once
 
 #include <libvirt/libvirt.h>

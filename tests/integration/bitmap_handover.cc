@@ -1,4 +1,4 @@
-// Tests the handover of bitmaps (decision 0099) with a real QEMU. libvirt's QEMU driver runs inside
+// Tests the handover of bitmaps (D5) with a real QEMU. libvirt's QEMU driver runs inside
 // this process, so no daemon is needed. The guest has only its firmware, and writes nothing.
 #include <filesystem>
 #include <fstream>

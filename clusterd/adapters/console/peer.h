@@ -1,7 +1,8 @@
-// The console protocol between two daemons (decision 0113). It uses TLS 1.3 with a pre-shared key
-// that is derived from Corosync's. The first record of the client is a ScreenRequest or a
-// LoadQuery. The server responds to the first with an optional Notice that rejects it, and VNC
-// follows. It responds to the second with one record of LoadCurves (decision 0146).
+// The console protocol between two daemons (docs/design/console.md#screens). It uses TLS 1.3 with a
+// pre-shared key that is derived from Corosync's. The first record of the client is a ScreenRequest
+// or a LoadQuery. The server responds to the first with an optional Notice that rejects it, and VNC
+// follows. It responds to the second with one record of LoadCurves
+// (docs/design/console.md#load-graphs).
 #pragma once
 
 #include <sys/socket.h>

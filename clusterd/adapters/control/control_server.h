@@ -1,4 +1,5 @@
-// ControlServer: serves one control socket on a thread of its own (decision 0027).
+// ControlServer: serves one control socket on a thread of its own
+// (docs/design/interfaces.md#the-control-socket).
 //
 // The server identifies each client by SO_PEERCRED, enforces the limits of its role and decodes
 // its request. The handler must authorize that request.

@@ -18,7 +18,8 @@ namespace {
 constexpr std::string_view kRetiredNodeId = "# Reserved nodeid of a removed node: ";
 
 // Corosync removes a node after 2.2 token timeouts. That must be twice the engine's
-// kSuspensionThreshold, also after the cluster has shrunk to two nodes (decision 0122).
+// kSuspensionThreshold, also after the cluster has shrunk to two nodes
+// (docs/design/links.md#corosyncs-timeouts).
 constexpr std::uint64_t kTokenMs = 1500;
 constexpr std::uint64_t kTwoNodeTokenMs = 3000;  // Corosync's default
 // The value of Proxmox VE 9.2. Corosync's own 650 ms would take 45 s to remove one of 32 nodes.

@@ -1,6 +1,6 @@
 // PathMeter measures the loss and the usable packet size of one Corosync link to one other node
-// (decision 0095). The two daemons send each other a probe in every round, and each probe reports
-// what its sender has received. The meter counts rounds, and reads no clock.
+// (R37). The two daemons send each other a probe in every round, and each probe reports what its
+// sender has received. The meter counts rounds, and reads no clock.
 #pragma once
 
 #include <cstdint>

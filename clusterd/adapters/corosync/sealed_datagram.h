@@ -1,6 +1,6 @@
 // The UDP datagrams of probes. Each is authenticated with HMAC-SHA256. It also begins with a secret
-// mark, by which the kernel can discard foreign datagrams before they displace a probe (decision
-// 0122). No call blocks.
+// mark, by which the kernel can discard foreign datagrams before they displace a probe (R37). No
+// call blocks.
 #pragma once
 
 #include <cstdint>

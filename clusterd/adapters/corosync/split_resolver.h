@@ -1,7 +1,7 @@
 // SplitResolver ends a partial split, in which two nodes cannot reach each other but both reach the
-// rest (protocol rule R37, decision 0122). Corosync alone then forms new rings forever, and drops
-// either node. The nodes that reach both sides choose one, which leaves the ring, and keep it out
-// until the repair. The resolver does no I/O and reads no clock.
+// rest (protocol rule R37). Corosync alone then forms new rings forever, and drops either node. The
+// nodes that reach both sides choose one, which leaves the ring, and keep it out until the repair.
+// The resolver does no I/O and reads no clock.
 #pragma once
 
 #include <set>

@@ -1,4 +1,5 @@
-// Checks the headers in which a reverse proxy names its user (docs/decisions/0143).
+// Checks the headers in which a reverse proxy names its user
+// (docs/design/access.md#single-sign-on).
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// NetworkLinks implements the port SatelliteLinks with TLS connections and UDP probes (decision
-// 0154). Main loop only.
+// NetworkLinks implements the port SatelliteLinks with TLS connections and UDP probes
+// (docs/design/satellites.md#links-and-probes). Main loop only.
 #pragma once
 
 #include <functional>

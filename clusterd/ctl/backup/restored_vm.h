@@ -2,7 +2,8 @@
 //
 // Anyone with the repository's password can forge a point. It therefore never changes an object
 // that this cluster declares, and a path that it contains is never overwritten. Unless the operator
-// trusts the point, its XML and its settings pass the filters (docs/decisions/0079).
+// trusts the point, its XML and its settings pass the filters
+// (docs/design/sites.md#foreign-declarations).
 #pragma once
 
 #include <map>

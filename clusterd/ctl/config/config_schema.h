@@ -1,5 +1,5 @@
 // `clusterctl config schema`, which generates a JSON Schema from the configuration tables
-// (docs/decisions/0067).
+// (docs/design/architecture.md#configuration-tables).
 #pragma once
 
 #include "clusterd/ctl/core/command.h"

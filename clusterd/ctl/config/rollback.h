@@ -1,4 +1,5 @@
-// Computes the change that returns the configuration to an earlier version (decision 0106).
+// Computes the change that returns the configuration to an earlier version
+// (docs/design/access.md#rollbacks).
 #pragma once
 
 #include <set>

@@ -1,5 +1,6 @@
-// `clusterctl --host` (decision 0069). A command normally runs on the host as a whole. A command
-// that uses the user's files runs here instead, and each of its requests is relayed over ssh.
+// `clusterctl --host` (docs/design/interfaces.md#remote-commands). A command normally runs on the
+// host as a whole. A command that uses the user's files runs here instead, and each of its requests
+// is relayed over ssh.
 #pragma once
 
 #include <optional>

@@ -22,7 +22,7 @@ struct Options {
   std::string host = {};  // the ssh destination of the daemon; empty: this host (remote.h)
   bool yes = false;       // --yes: see ask_to_confirm()
   bool quiet = false;     // --quiet: no progress is shown
-  bool verbose = false;   // --verbose: the text includes internal details (decision 0144)
+  bool verbose = false;   // --verbose: the text includes internal details
 };
 
 using Json = nlohmann::ordered_json;

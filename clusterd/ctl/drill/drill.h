@@ -1,4 +1,4 @@
-// `clusterctl drill` (decision 0150).
+// `clusterctl drill` (R39).
 #pragma once
 
 #include "clusterd/ctl/core/command.h"

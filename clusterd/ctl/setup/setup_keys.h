@@ -1,5 +1,6 @@
-// The steps that replace the Corosync key and the migration certificates (decision 0109). Each host
-// first receives the new key beside the current one. That file marks an unfinished replacement.
+// The steps that replace the Corosync key and the migration certificates
+// (docs/design/setup.md#replacing-keys). Each host first receives the new key beside the current
+// one. That file marks an unfinished replacement.
 #pragma once
 
 #include <map>

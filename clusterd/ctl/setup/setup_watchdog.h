@@ -1,5 +1,5 @@
 // Enters the hardware watchdog of each host in its clusterd.yaml, with the choice whether the
-// cluster arms it by default (decision 0124).
+// cluster arms it by default (docs/design/watchdogs.md#arming-by-default).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// One node's part of `clusterctl support-bundle` (decision 0152).
+// One node's part of `clusterctl support-bundle` (docs/design/interfaces.md#support-bundles).
 #pragma once
 
 #include <map>

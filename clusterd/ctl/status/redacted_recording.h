@@ -1,4 +1,5 @@
-// Makes a copy of a recording that has no secrets and can still be replayed (decision 0152).
+// Makes a copy of a recording that has no secrets and can still be replayed
+// (docs/design/interfaces.md#support-bundles).
 #pragma once
 
 #include <map>

@@ -1,4 +1,5 @@
-// Redactor encodes the values of a recording without their secrets (decision 0152).
+// Redactor encodes the values of a recording without their secrets
+// (docs/design/interfaces.md#support-bundles).
 //
 // A secret is replaced by a stand-in. Equal secrets get equal stand-ins and different secrets get
 // different ones, so the engine's comparisons have the same results. redactor.cc lists the secrets.

@@ -1,4 +1,4 @@
-// `clusterctl cluster update` (decision 0138).
+// `clusterctl cluster update` (docs/design/setup.md#updates).
 #pragma once
 
 #include <chrono>

@@ -164,7 +164,7 @@ void update_authority(ClusterState& state) {
   const bool others_may_meet = corosync_may_run && !synced_half(state);
   const bool minority_may_act = state.view.wait_for_all && others_inactive && !others_may_meet;
   // Half of the nodes and a quorum device are a majority of the votes. The device may vote for the
-  // other half next, which would not know of this view's actions (decision 0010).
+  // other half next, which would not know of this view's actions (R8).
   const bool majority =
       synced_vote_majority(state) && (others_inactive || synced_node_majority(state));
   if (!state.is_accepted() || !(majority || minority_may_act)) {

@@ -1,6 +1,5 @@
 // The names of nodes when corosync.conf changes. Fence devices and placement rules belong to a
-// name, so a declared node keeps its name until a configuration change declares the new one.
-// See docs/decisions/0044.
+// name, so a declared node keeps its name until a configuration change declares the new one (R25).
 #pragma once
 
 #include <map>

@@ -61,7 +61,7 @@ void AckTracker::on_drained(StepContext& context) {
 
 // An awaited entry is acknowledged at once, and any other at the next fsync of the log. Anything
 // that waits for an entry also waits until the log is on disk up to the durable floor. While that
-// write is in progress, no Ack is sent, and one later Ack reports both (docs/decisions/0025).
+// write is in progress, no Ack is sent, and one later Ack reports both (R11).
 void AckTracker::acknowledge(StepContext& context, const Ack& current, LogIndex sync_requested) {
   if (!context.follows_log()) return;
   const LogIndex floor = context.state().durable_floor;

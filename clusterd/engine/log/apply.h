@@ -1,8 +1,8 @@
 // apply() is the only function that changes the replicated state.
 //
 // The same state and entry give the same result on every replica. It reads neither the clock nor
-// the quorum (R2), and runs no scheduling heuristics (docs/decisions/0034). It enforces the safety
-// guards, so that neither a planner bug nor a second coordinator can start a VM twice (S1, R5).
+// the quorum (R2), and runs no scheduling heuristics (R27). It enforces the safety guards, so that
+// neither a planner bug nor a second coordinator can start a VM twice (S1, R5).
 #pragma once
 
 #include <optional>

@@ -1,6 +1,6 @@
 // StartQueue holds the starts that the last plan has placed, and that wait only for a slot of
 // parallel_starts_per_node. The coordinator fills free slots from it between two plans, so that a
-// start does not cost a new placement of all waiting VMs (docs/decisions/0063).
+// start does not cost a new placement of all waiting VMs (docs/design/placement.md#paced-planning).
 //
 // The plan has reserved capacity for every queued start, so the starts fit in any order.
 #pragma once

@@ -180,7 +180,8 @@ void assume_watchdog_follows(ClusterState& state, NodeId id) {
   }
 }
 
-// Both an armed and an unused watchdog have a risk, so neither may go unnoticed (decision 0124).
+// Both an armed and an unused watchdog have a risk, so neither may go unnoticed
+// (docs/design/watchdogs.md#arming-by-default).
 void warn_about_watchdogs(const ClusterState& before, const ClusterState& after,
                           const ReserveReport& reserve, std::vector<Finding>& findings) {
   const auto warn = [&](const NoticeType<1>& type, const auto& applies) {

@@ -1,4 +1,5 @@
-// The load of the last hour, as the graphs of the console show it (decision 0146).
+// The load of the last hour, as the graphs of the console show it
+// (docs/design/console.md#load-graphs).
 #pragma once
 
 #include <algorithm>

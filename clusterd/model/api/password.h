@@ -1,4 +1,4 @@
-// The passwords of the web console's users, and their change (docs/decisions/0143).
+// The passwords of the web console's users, and their change (docs/design/access.md#sessions).
 #pragma once
 
 #include <optional>

@@ -1,4 +1,5 @@
-// The conditions that limit how many node failures the cluster recovers (decision 0031).
+// The conditions that limit how many node failures the cluster recovers
+// (docs/design/placement.md#the-reported-reserve).
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // What each node observes of the real calendar: its wall clock, and the certificates that are about
-// to expire. Timeouts use the cluster time (R15), and never these values (docs/decisions/0084).
+// to expire. Timeouts use the cluster time (R15), and never these values.
 #pragma once
 
 #include <cstddef>

@@ -54,7 +54,7 @@ struct Member {
 // What a view may do (protocol R8).
 enum class Authority : std::uint8_t {
   restricted,  // may only install views, fence and accept reports
-  pending,     // the same, until every synced member has the view on disk (decision 0010)
+  pending,     // the same, until every synced member has the view on disk (R8)
   committed,   // may do everything
 };
 constexpr Authority enum_last(Authority) {

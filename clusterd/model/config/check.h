@@ -25,7 +25,7 @@ struct Finding {
 enum class Purpose : std::uint8_t {
   apply,    // `clusterctl apply` and the node that proposes the change
   plan,     // starts no VM, so a VM that declares its own size needs no domain XML
-  replica,  // omits the heuristic search for unsatisfiable anti-affinity rules (decision 0034)
+  replica,  // omits the heuristic search for unsatisfiable anti-affinity rules (R27)
   offer,    // like `replica`, for a change that the home site of a recovery plan has sent
 };
 

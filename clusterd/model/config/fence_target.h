@@ -1,6 +1,6 @@
 // Determines which power targets the fence devices switch, and finds targets that serve two nodes.
 // Fencing one of these nodes would power off the other one and leave the first one running.
-// The rules and their limits are in docs/decisions/0028.
+// The rules and their limits are in docs/design/configuration.md#unsafe-configurations.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
 // The filter for the settings of every VM from outside the cluster: that of a restore point, and a
-// standby VM (docs/decisions/0079).
+// standby VM (docs/design/sites.md#foreign-declarations).
 #pragma once
 
 #include <set>

@@ -1,4 +1,5 @@
-// The building blocks of the configuration tables (docs/decisions/0036).
+// The building blocks of the configuration tables
+// (docs/design/architecture.md#configuration-tables).
 //
 // Each section of the configuration is a struct with one table, CLUSTERD_KEYS, that has one row for
 // each member. The table drives serialization, YAML loading and export, JSON, the range checks of

@@ -1,4 +1,4 @@
-// Restoring the disks of a VM from a restore point (docs/decisions/0047).
+// Restoring the disks of a VM from a restore point.
 //
 // The node that writes the disks is a holder of the VM, and the restore is the VM's open operation
 // (D6). From the intent until the restore has succeeded, the disks are recorded as partial, and no

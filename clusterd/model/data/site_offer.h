@@ -1,5 +1,5 @@
 // The definitions that a home site offers to the recovery site of a plan, and the commands that run
-// in guests after a change of site (docs/decisions/0052).
+// in guests after a change of site (docs/design/sites.md#standby-vms).
 //
 // Both sites add an OfferExchange to each message. The home site attaches an offer while the
 // recovery site reports another digest. The adapter at the recovery site reduces the offer to what

@@ -1,4 +1,4 @@
-// The credentials with which two sites authenticate each other (docs/decisions/0053).
+// The credentials with which two sites authenticate each other (docs/design/sites.md#pairing).
 #pragma once
 
 #include <chrono>

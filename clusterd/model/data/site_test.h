@@ -1,5 +1,6 @@
 // Tests of recovery plans: the receiving node boots copies of a plan's VMs from recovery points,
-// on an isolated network (docs/decisions/0056). A test changes neither replica nor ownership.
+// on an isolated network (docs/design/backups.md#isolated-tests). A test changes neither replica
+// nor ownership.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,5 @@
 // The measured load of VMs and hosts. It is never logged or stored, and only balancing and the
-// reports use it (docs/decisions/0061).
+// reports use it (docs/design/placement.md#balancing).
 #pragma once
 
 #include <cstdint>

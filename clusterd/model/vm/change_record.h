@@ -1,5 +1,5 @@
 // The content of those dirty bitmaps that an image cannot store, on its way from one QEMU process
-// to the next (D5, docs/decisions/0099). The adapter and the simulator share these rules.
+// to the next (D5). The adapter and the simulator share these rules.
 #pragma once
 
 #include <cstddef>

@@ -1,7 +1,7 @@
-// The devices with which a VM really runs (protocol R31, docs/decisions/0038). Tools such as virsh
-// switch the disks of a running domain and attach devices to it. The cluster records each such
-// change, and applies it to the declared XML at every later start. The removal of a declared device
-// is an exception (LiveChanges::ejected).
+// The devices with which a VM really runs (protocol R31). Tools such as virsh switch the disks of a
+// running domain and attach devices to it. The cluster records each such change, and applies it to
+// the declared XML at every later start. The removal of a declared device is an exception
+// (LiveChanges::ejected).
 #pragma once
 
 #include <cstddef>

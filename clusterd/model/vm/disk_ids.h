@@ -1,5 +1,6 @@
-// Which disk is which (docs/decisions/0128). A target such as vdb and a source such as a path only
-// show where a disk is now. Restore points, recovery points and exclusions name a disk by its id.
+// Which disk is which (docs/design/devices.md#disk-ids). A target such as vdb and a source such as
+// a path only show where a disk is now. Restore points, recovery points and exclusions name a disk
+// by its id.
 #pragma once
 
 #include <cstddef>

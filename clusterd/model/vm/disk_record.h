@@ -1,7 +1,7 @@
 // What the cluster knows about the disks of one VM. The record is part of the VM's state, and is
-// deleted with it (docs/decisions/0093). Three facts concern a disk whichever VM uses it, and are
-// therefore kept in ClusterState: that it is partly written, that it is outdated, and which
-// copies of a mirror are current.
+// deleted with it (docs/design/disks.md#guarantees). Three facts concern a disk whichever VM uses
+// it, and are therefore kept in ClusterState: that it is partly written, that it is outdated, and
+// which copies of a mirror are current.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
-// Snapshots of the disks of a VM (V14, decision 0137). The data is inside each qcow2 or RBD image,
-// and the cluster records which snapshots are complete. The jobs that create, delete and revert to
-// them are those of model/data/backup.h, without a repository.
+// Snapshots of the disks of a VM (V14). The data is inside each qcow2 or RBD image, and the cluster
+// records which snapshots are complete. The jobs that create, delete and revert to them are those
+// of model/data/backup.h, without a repository.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,6 @@
-// Fault-tolerant VMs (protocol rules F1 to F5, docs/decisions/0156): state, log entries and
-// requests. The primary is the QEMU process on the VM's holder. The secondary is a QEMU process on
-// another node, which receives the primary's checkpoints and disk writes.
+// Fault-tolerant VMs (protocol rules F1 to F5, docs/design/fault-tolerance.md#colo): state, log
+// entries and requests. The primary is the QEMU process on the VM's holder. The secondary is a QEMU
+// process on another node, which receives the primary's checkpoints and disk writes.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 // The firmware state of a VM: its UEFI variables and the state of its emulated TPM. libvirt keeps
 // both in files on the host, so the cluster replicates them through the log (R32). libvirt's
-// metadata of snapshots and checkpoints is replicated in the same way (decision 0111).
+// metadata of snapshots and checkpoints is replicated in the same way.
 //
 // The hypervisor adapter encrypts the files. The engine, the log and recordings see only
 // ciphertext.

@@ -1,5 +1,5 @@
 // The addresses of running guests and the results of their checks. They are never logged or stored,
-// and only the reports use them (docs/decisions/0112).
+// and only the reports use them (docs/design/health.md#unlogged-results).
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,6 @@
 // A VM that left the cluster by an external migration, one that clusterd did not start, may run on
 // a host that the cluster cannot query. It is held: no node starts it until an operator releases
-// it (protocol R30, docs/decisions/0029). The same applies to a VM that may run in another cluster.
+// it (protocol R30). The same applies to a VM that may run in another cluster.
 #pragma once
 
 #include <cstdint>

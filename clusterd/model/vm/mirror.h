@@ -260,7 +260,7 @@ struct Mirror {
   // The digest of the path of the last overlay that its VM has run with. The domain XML may omit
   // that the mirror is its backing file.
   std::optional<Digest> overlay{};
-  // Only reports use the next two (decision 0149).
+  // Only reports use the next two (docs/design/interfaces.md#changes-in-progress).
   bool is_new = false;        // its first resynchronization has neither completed nor failed
   ClusterTime advanced_at{};  // of the last revision, or the last progress of a resynchronization
 

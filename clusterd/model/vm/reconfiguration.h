@@ -1,5 +1,5 @@
-// Declared changes that take effect while a VM runs (docs/decisions/0110). A change is named by the
-// key of its device in Signatures, or by one of the keys in device_signature.h.
+// Declared changes that take effect while a VM runs (docs/design/devices.md#live-changes). A change
+// is named by the key of its device in Signatures, or by one of the keys in device_signature.h.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Why a VM failed to start, and the state that the cluster keeps about it (docs/decisions/0030).
+// Why a VM failed to start, and the state that the cluster keeps about it
+// (docs/design/placement.md#failed-starts).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Sandbox: all that a helper program may use apart from its descriptors (decision 0091).
+// Sandbox: all that a helper program may use apart from its descriptors
+// (docs/design/code.md#helper-programs).
 //
 // Our own programs call enter_sandbox() after they have been loaded, and so need no file at all.
 // launch() starts any other program through clusterd-launcher, which makes the same call.

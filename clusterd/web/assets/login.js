@@ -1,6 +1,6 @@
 // The login, the change of the password, and single sign-on; it runs after actions.js. All tabs of
 // one origin share the session in localStorage. It is sent in a header and never in a cookie, so
-// neither another site nor another port of this host can use it (decisions 0107 and 0143).
+// neither another site nor another port of this host can use it (docs/design/access.md#sessions).
 "use strict";
 
 const SESSION_CHECK_MS = 15_000;

@@ -1,4 +1,4 @@
-// Anchors prove that a dirty bitmap has recorded every change since its point (D5, decision 0076).
+// Anchors prove that a dirty bitmap has recorded every change since its point (D5).
 //
 // The name of a bitmap proves nothing, because libvirt creates bitmaps of the same name in other
 // images. Each bitmap is therefore created together with an anchor: a disabled bitmap that marks

@@ -1,5 +1,5 @@
 // CaptureGroup: what the captures of one VM share, which is QEMU's block graph and its only NBD
-// server (decision 0098). Thread-safe.
+// server (docs/design/backups.md#captures). Thread-safe.
 //
 // QEMU 7.2 can abort if a request arrives at an export in an I/O thread while the disk is drained,
 // and most changes of the graph drain it. Readers are therefore paused for each change. A reader

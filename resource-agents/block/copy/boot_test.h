@@ -1,5 +1,6 @@
 // BootTest boots isolated copies of VMs in their start order, and runs their health checks
-// (docs/decisions/0056). A restore test has one copy, and the test of a recovery plan has several.
+// (docs/design/backups.md#isolated-tests). A restore test has one copy, and the test of a recovery
+// plan has several.
 #pragma once
 
 #include <atomic>

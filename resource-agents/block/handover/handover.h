@@ -1,5 +1,5 @@
 // The steps with which one QEMU process hands over the bitmaps that its images cannot store, and
-// the next one continues them (decision 0099). Every call can block on QEMU or on the storage.
+// the next one continues them (D5). Every call can block on QEMU or on the storage.
 #pragma once
 
 #include <map>

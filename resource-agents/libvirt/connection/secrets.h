@@ -12,7 +12,8 @@ namespace clusterd::libvirt {
 inline constexpr const char* kSecretsDirectory = "/etc/libvirt/secrets";
 
 // Returns the value in base64 of a private secret, or nullopt if it has none. Opens a connection
-// with the identity of libvirt's own daemons (decision 0086), and so fails unless run as root.
+// with the identity of libvirt's own daemons (docs/design/vms.md#checks-of-libvirt), and so fails
+// unless run as root.
 [[nodiscard]] Result<std::optional<std::string>> read_private_secret(virSecretPtr secret);
 
 // Returns the value in base64 of the secret with this `uuid`, or else with this `type` and `usage`.

@@ -42,7 +42,8 @@ enum class GuestFailure { panic, watchdog };
 [[nodiscard]] bool dumps_core_after(GuestFailure failure, std::string_view xml);
 
 // Returns whether this version of libvirt, as virConnectGetLibVersion() encodes it, lets the paused
-// copy on a migration's target open its disks for writing (decision 0089).
+// copy on a migration's target open its disks for writing
+// (docs/design/vms.md#the-disks-of-the-paused-copy).
 [[nodiscard]] constexpr bool activates_disks_early(unsigned long version) {
   return version >= 11'001'000 && version < 12'000'000;
 }

@@ -1,5 +1,6 @@
 // The probe that shows whether libvirt calls the hook: a domain that the hook always rejects
-// (decision 0086). It needs no libvirt library, because the hook and clusterctl use it too.
+// (docs/design/vms.md#checks-of-libvirt). It needs no libvirt library, because the hook and
+// clusterctl use it too.
 #pragma once
 
 #include <fmt/core.h>

@@ -1,4 +1,4 @@
-// The metadata of a VM's snapshots and checkpoints on this host (decision 0111). libvirt keeps it
+// The metadata of a VM's snapshots and checkpoints on this host (R32). libvirt keeps it
 // in files, which it deletes when a transient domain stops. Nothing here calls libvirt, so the hook
 // can use it.
 #pragma once

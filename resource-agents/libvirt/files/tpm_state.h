@@ -1,4 +1,4 @@
-// Preserves the state of an emulated TPM that libvirt is about to delete (decision 0032).
+// Preserves the state of an emulated TPM that libvirt is about to delete (R32).
 //
 // libvirt deletes the state of a transient domain when the domain stops, unless the domain was
 // started with persistent_state='yes'. That attribute cannot be added to a running domain. The qemu

@@ -1,4 +1,4 @@
-// Makes declared changes in a running domain (docs/decisions/0110).
+// Makes declared changes in a running domain (docs/design/devices.md#live-changes).
 #include <libvirt/libvirt-qemu.h>
 
 #include <algorithm>

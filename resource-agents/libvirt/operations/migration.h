@@ -1,5 +1,5 @@
 // Live migration, on a worker thread. The transfer is peer-to-peer between the libvirt daemons, and
-// leaves the guest paused on the target until clusterd resumes it (docs/decisions/0015).
+// leaves the guest paused on the target until clusterd resumes it (R24).
 #pragma once
 
 #include <memory>
@@ -13,7 +13,8 @@
 namespace clusterd::libvirt {
 
 // Returns the virDomainMigrateFlags for a domain. An emulated guest is paused for the whole copy,
-// because QEMU's emulator can lose the writes of a running one (decision 0115).
+// because QEMU's emulator can lose the writes of a running one
+// (docs/design/vms.md#emulated-guests).
 [[nodiscard]] unsigned int migration_flags(const MigrationSettings& settings,
                                            const DomainFacts& facts);
 

@@ -1,6 +1,7 @@
 // Closes the TCP connection of a migration from outside QEMU. While QEMU sends the last memory
 // pages, the guest is paused and the monitor is locked. If the target becomes unreachable then,
-// libvirt cannot abort the migration, and TCP gives up only after about 15 minutes (decision 0075).
+// libvirt cannot abort the migration, and TCP gives up only after about 15 minutes
+// (docs/design/vms.md#hung-migrations).
 #pragma once
 
 #include <sys/types.h>

@@ -1,6 +1,6 @@
 // KeyRing encrypts firmware state with a key that is derived from Corosync's authentication key,
-// which all nodes already share (docs/decisions/0039). It keeps each derived key in a file, so that
-// it can still decrypt after the Corosync key has been replaced.
+// which all nodes already share (R32). It keeps each derived key in a file, so that it can still
+// decrypt after the Corosync key has been replaced.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
 // SnapshotStore moves the metadata of snapshots and checkpoints between libvirt and the encrypted
-// form that the cluster replicates (decision 0111). Thread-safe.
+// form that the cluster replicates (R32). Thread-safe.
 //
 // The metadata of a VM is what libvirt has, plus the `pending` record, plus the replicated metadata
 // until the run has received it. An entry is added to one of these before it leaves another, so the

@@ -1,5 +1,6 @@
 // The test of a recovery plan: boots copies of its VMs from recovery points, in their start order
-// and on one isolated network, and runs their health checks (docs/decisions/0056).
+// and on one isolated network, and runs their health checks
+// (docs/design/backups.md#isolated-tests).
 #pragma once
 
 #include <atomic>

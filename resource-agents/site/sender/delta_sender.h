@@ -1,4 +1,5 @@
-// DeltaSender brings the replica of one VM up to date (D2, D4, D5 and decision 0054).
+// DeltaSender brings the replica of one VM up to date (D2, D4, D5 and
+// docs/design/sites.md#transfers).
 //
 // A capture never waits for the link. A *round* captures the VM, packs a bounded amount of data
 // into a file, and uploads the parts as they appear there. A *pass* is the rounds that cover all

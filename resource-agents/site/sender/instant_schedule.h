@@ -1,5 +1,5 @@
 // InstantSchedule decides when the sender of one VM takes a point at an instant that the receiving
-// node has announced (V9, decision 0104). It reads no clock; times are those of the steady clock.
+// node has announced (V9). It reads no clock; times are those of the steady clock.
 #pragma once
 
 #include <chrono>

@@ -1,6 +1,6 @@
 """Helpers for scenarios that inject a fault during a live migration.
 
-The guests are emulated, so clusterd pauses them for the whole copy (decision 0115). The state of
+The guests are emulated, so clusterd pauses them for the whole copy. The state of
 the source therefore does not show how far a migration has come.
 """
 

@@ -128,7 +128,8 @@ def restart_on_other_node(scenario, cluster, guest, xml, witness):
 
 def migrate(scenario, cluster, guest, witness):
     scenario.step("vm1 migrates from n1 to n2")
-    # With --live, the emulator could corrupt the guest's memory (decision 0115).
+    # With --live, the emulator could corrupt the guest's memory
+    # (docs/design/vms.md#emulated-guests).
     cluster.node("n1").run(
         ["virsh", "-k", "1", "-K", "3", "migrate", "--p2p", "--unsafe", "vm1",
          "qemu+tcp://n2/system"], timeout=60)

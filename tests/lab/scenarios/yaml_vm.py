@@ -52,7 +52,7 @@ for one in /sys/block/vd* /sys/class/net/eth*; do
     *) echo ${slot##*/} $(cat $one/address) ;;
   esac
 done 2>/dev/null; true"""
-# These are the same in every release (decision 0136).
+# These are the same in every release (docs/design/configuration.md#generated-xml).
 SLOTS = {"eth0": "0000:01:00.0", "eth1": "0000:02:00.0", "vda": "0000:09:00.0",
          "vdb": "0000:0a:00.0", "vdc": "0000:0b:00.0"}
 # Linux numbers the disks without gaps, so only the serial number has the declared name.

@@ -1,4 +1,5 @@
-// Decides whether a principal may send a request, for every front end (docs/decisions/0105).
+// Decides whether a principal may send a request, for every front end
+// (docs/design/access.md#roles-and-credentials).
 #pragma once
 
 #include <optional>

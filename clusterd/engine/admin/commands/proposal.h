@@ -1,6 +1,6 @@
 // Runs admission control and scheduling for a command before it enters the log, so that `apply`
-// does not depend on heuristics (docs/decisions/0034). These functions may take a few tenths of a
-// second in a large cluster.
+// does not depend on heuristics (R27). These functions may take a few tenths of a second in a large
+// cluster.
 #pragma once
 
 #include "clusterd/engine/admin/commands/apply_config.h"

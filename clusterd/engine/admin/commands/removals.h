@@ -1,5 +1,5 @@
 // Finds the objects, devices, fencing, protection and reserve that a configuration change takes
-// away. Each of these removals needs a confirmation by its name (R25, docs/decisions/0133).
+// away. Each of these removals needs a confirmation by its name (R25).
 #pragma once
 
 #include <set>

@@ -1,6 +1,6 @@
 // Keeps the replicated state within the limits that its decoders enforce (model/limits.h). A
 // configuration must leave room for all that grows at run time, such as the history and failure
-// records. The budget is explained in docs/decisions/0028.
+// records. The budget is explained in docs/design/configuration.md#the-size-of-the-state.
 #pragma once
 
 #include <cstddef>

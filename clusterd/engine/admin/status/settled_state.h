@@ -1,4 +1,5 @@
-// Predicts the state after the changes that are in progress (decision 0149).
+// Predicts the state after the changes that are in progress
+// (docs/design/interfaces.md#changes-in-progress).
 #pragma once
 
 #include <optional>

@@ -33,7 +33,7 @@ namespace {
 constexpr Duration kMinPlanTestGrace = std::chrono::minutes(2);
 constexpr Duration kSlowSiteOperation = std::chrono::minutes(10);
 
-// The time limits of decision 0149.
+// The time limits of changes in progress (docs/design/interfaces.md#changes-in-progress).
 constexpr Duration kPairingTime = std::chrono::minutes(30);
 constexpr Duration kExchangeTime = std::chrono::minutes(1);
 constexpr Duration kLongestCopyPause = std::chrono::minutes(10);

@@ -60,7 +60,7 @@ using Hellos = FlatMap<NodeId, ReceivedHello>;
 // view uses the next epoch. An untrusted view (R10) jumps beyond any epoch that absent nodes can
 // have reached, so that a state which an operator accepts outranks theirs when they return. The
 // jump goes to the Unix time in milliseconds, so a later acceptance outranks an earlier one even if
-// no member knows of the earlier one (decision 0023).
+// no member knows of the earlier one.
 [[nodiscard]] Epoch opening_epoch(const Hellos& hellos, NodeId sender, const InstallView& install);
 
 // Returns whether a Hello that arrives after the view was installed shows that the wrong state was

@@ -36,7 +36,7 @@ bool is_staying(const ClusterState& state, NodeId id) {
 }
 
 // Returns whether the cluster has a quorum node, and one more loss would end the leases of all
-// other nodes. Two hosts must not depend on a small machine to stay up (decision 0125).
+// other nodes. Two hosts must not depend on a small machine to stay up (R20).
 bool would_reset_survivors(const ClusterState& state) {
   // A renewer outlives its daemon, but then ignores every host that has rebooted since.
   const std::size_t renewing = state.view.voters.size();

@@ -6,7 +6,7 @@
 // confirmed dead when more than half of the nodes report that they have acknowledged none of its
 // pings for the whole watchdog wait (watchdog_expiry_wait). The acknowledging and the reporting
 // nodes always overlap, so the lease cannot have been renewed. Because half is enough for a
-// renewal, an even split resets no node (decision 0016).
+// renewal, an even split resets no node.
 #pragma once
 
 #include <cstdint>
@@ -62,7 +62,8 @@ struct LeaseTracker {
 };
 
 // Returns whether the node is to fence itself: always with `on_quorum_loss: self_fence`, and with
-// `auto` if it has `arm_watchdog` and Corosync lists at least three nodes (decision 0124).
+// `auto` if it has `arm_watchdog` and Corosync lists at least three nodes
+// (docs/design/watchdogs.md#arming-by-default).
 [[nodiscard]] bool self_fences(const ClusterState& state, NodeId node);
 // Returns whether that is true of any node. All nodes must then acknowledge pings.
 [[nodiscard]] bool self_fences(const ClusterState& state);

@@ -1,7 +1,6 @@
-// WatchdogLease runs the watchdog protocol on this node (R20, docs/decisions/0016). It exchanges
-// pings, arms, renews and closes the local watchdog, and reports when the watchdog of a lost node
-// must have reset that node. It also decides whose pings the LeaseRenewer acknowledges outside the
-// ring (docs/decisions/0118).
+// WatchdogLease runs the watchdog protocol on this node (R20). It exchanges pings, arms, renews and
+// closes the local watchdog, and reports when the watchdog of a lost node must have reset that
+// node. It also decides whose pings the LeaseRenewer acknowledges outside the ring.
 #pragma once
 
 #include <cstddef>

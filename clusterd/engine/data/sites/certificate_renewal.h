@@ -1,4 +1,4 @@
-// Each site renews its own certificate, without an operator (decision 0053):
+// Each site renews its own certificate, without an operator (docs/design/sites.md#pairing):
 //
 // 1. It logs a next certificate, and announces the authority of that in its view.
 // 2. The other site logs that it trusts both authorities, and reports that in its view.

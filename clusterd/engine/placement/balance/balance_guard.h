@@ -1,5 +1,5 @@
 // The conditions under which automatic balancing (engine/placement/balance) may migrate a VM.
-// `apply` checks them again, so they contain no heuristics (docs/decisions/0034).
+// `apply` checks them again, so they contain no heuristics (R27).
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
-// Handlers of the log entries of a live migration (protocol rule R24, docs/decisions/0015). Both
-// nodes are holders of the VM until a result shows where the guest is.
+// Handlers of the log entries of a live migration (protocol rule R24). Both nodes are holders of
+// the VM until a result shows where the guest is.
 //
 // The target resumes its copy only if libvirt on the source reports a complete transfer. In every
 // other case (the source died, the guest crashed, the reply was lost) the guest may have written to

@@ -1,6 +1,6 @@
-// MigrationHandler executes this node's part in a live migration (R24, docs/decisions/0015). The
-// target first admits the guest: it makes its libvirt hook accept the domain, and logs AdmitVm. The
-// source then copies the guest, and the target resumes or destroys its copy.
+// MigrationHandler executes this node's part in a live migration (R24). The target first admits the
+// guest: it makes its libvirt hook accept the domain, and logs AdmitVm. The source then copies the
+// guest, and the target resumes or destroys its copy.
 #pragma once
 
 #include <map>

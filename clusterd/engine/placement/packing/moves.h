@@ -1,4 +1,5 @@
-// Finds a shortest sequence of moves that makes room in a bin (docs/decisions/0059).
+// Finds a shortest sequence of moves that makes room in a bin
+// (docs/design/placement.md#making-room).
 //
 // Items move one at a time, and each move must be valid when it happens: the target has room for
 // the item and holds none of its conflicts. Two full bins therefore cannot exchange items.

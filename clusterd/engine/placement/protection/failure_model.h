@@ -2,8 +2,8 @@
 // fencing and clusterd's own conditions for starting VMs; capacity is the subject of reserve.h.
 //
 // The model evaluates the engine's own rules (update_authority, fence_blocker,
-// is_watchdog_expiry_confirmed) on a reduced copy of the state. Only reports use it (decision
-// 0031).
+// is_watchdog_expiry_confirmed) on a reduced copy of the state. Only reports use it
+// (docs/design/placement.md#the-reported-reserve).
 #pragma once
 
 #include <cstdint>

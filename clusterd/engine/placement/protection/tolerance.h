@@ -1,6 +1,7 @@
 // Tolerance: the number of node failures from which the cluster would really recover. It is the
 // number that capacity allows (reserve.h), reduced by quorum and fencing (failure_model.h). Only
-// reports use it; admission, placement and balancing consider capacity alone (decision 0031).
+// reports use it; admission, placement and balancing consider capacity alone
+// (docs/design/placement.md#the-reported-reserve).
 #pragma once
 
 #include <cstdint>

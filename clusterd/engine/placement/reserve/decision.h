@@ -1,5 +1,5 @@
 // The node that proposes a command runs admission control and scheduling, and attaches the result
-// as a Decision. This file checks that the result is still current (docs/decisions/0034).
+// as a Decision. This file checks that the result is still current (R27).
 #pragma once
 
 #include <cstdint>

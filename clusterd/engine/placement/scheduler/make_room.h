@@ -1,4 +1,4 @@
-// Makes room by live migration for VMs that fit on no node (docs/decisions/0059).
+// Makes room by live migration for VMs that fit on no node (docs/design/placement.md#making-room).
 //
 // This is the last stage of a plan, so direct placements and preemptions never wait for it. It
 // serves the starts of guaranteed VMs, drains and the repair of placement rules. One migration runs
@@ -6,7 +6,7 @@
 // VM, which keeps less important VMs out of the room, and limits the number of migrations.
 //
 // The VMs are served one after the other. If that leaves a start without a node, a joint search
-// also chooses the nodes of the other starts again (docs/decisions/0083).
+// also chooses the nodes of the other starts again.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Chooses the live migrations that repair violated placement rules (docs/decisions/0058).
+// Chooses the live migrations that repair violated placement rules
+// (docs/design/placement.md#repairs).
 //
 // An affinity group moves as a unit. Groups that must move come first: those on a forbidden node,
 // and those that are split. Anti-affinity is then repaired by moving as few and as small VMs as

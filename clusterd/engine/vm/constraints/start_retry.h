@@ -1,4 +1,4 @@
-// When and where a VM is tried again after a failed start (docs/decisions/0030).
+// When and where a VM is tried again after a failed start (docs/design/placement.md#failed-starts).
 //
 // These rules only order and delay attempts. Placement applies the hard rules as for any start, and
 // `apply` checks for every attempt that the VM cannot be active elsewhere (R5).

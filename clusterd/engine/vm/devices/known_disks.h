@@ -1,4 +1,5 @@
-// Keeps DiskRecord::known in step with a VM's declaration and its run (docs/decisions/0128).
+// Keeps DiskRecord::known in step with a VM's declaration and its run
+// (docs/design/devices.md#disk-ids).
 #pragma once
 
 #include <set>

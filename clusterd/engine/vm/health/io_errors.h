@@ -1,5 +1,5 @@
-// Decides what happens to guests that QEMU has paused after a disk I/O error (docs/decisions/0017).
-// Pure.
+// Decides what happens to guests that QEMU has paused after a disk I/O error
+// (docs/design/health.md#io-errors). Pure.
 //
 // QEMU repeats the failed request when the guest is resumed, so the guest sees no error. Its node
 // tries to resume it periodically. With `on_io_error: relocate`, the cluster restarts the VM on

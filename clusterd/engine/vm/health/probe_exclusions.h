@@ -1,5 +1,5 @@
 // The cluster's own hosts, which health probes must never contact even if a guest reports their
-// address as its own (decision 0032).
+// address as its own (docs/design/health.md#guest-addresses).
 #pragma once
 
 #include "clusterd/model/config/declarations.h"

@@ -1,4 +1,5 @@
-// Decides when a QEMU process that does not respond makes its guest unhealthy (decision 0123).
+// Decides when a QEMU process that does not respond makes its guest unhealthy
+// (docs/design/health.md#panics-and-hangs).
 #pragma once
 
 #include <map>

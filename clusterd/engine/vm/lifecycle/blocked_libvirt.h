@@ -1,5 +1,5 @@
 // BlockedLibvirt frees this node's libvirt from a domain that blocks it, so that no guest can
-// prevent the start of another VM (decision 0123).
+// prevent the start of another VM (docs/design/health.md#a-blocked-libvirt).
 #pragma once
 
 #include <map>

@@ -1,4 +1,5 @@
-// Decides which declared changes are made while a VM runs, and when (docs/decisions/0110).
+// Decides which declared changes are made while a VM runs, and when
+// (docs/design/devices.md#live-changes).
 #pragma once
 
 #include <string>

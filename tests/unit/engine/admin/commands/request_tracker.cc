@@ -1,5 +1,5 @@
-// Admission in the proposing node (docs/decisions/0034): two trackers share one replicated state,
-// and each test chooses the order in which their entries are applied.
+// Admission in the proposing node (R27): two trackers share one replicated state, and each test
+// chooses the order in which their entries are applied.
 #include "clusterd/engine/admin/commands/request_tracker.h"
 
 #include <deque>
