@@ -9,10 +9,12 @@
 #include "clusterd/codec/json_points.h"
 #include "clusterd/codec/json_schemas.h"
 #include "clusterd/model/api/failover_phases.h"
+#include "clusterd/model/api/recovery_report.h"
 #include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/alarm_fingerprint.h"
 #include "clusterd/notices/alarms.h"
+#include "clusterd/notices/readiness.h"
 
 namespace clusterd {
 
@@ -47,6 +49,11 @@ static void describe(JsonObject& out, const ReserveReport::Domain& domain) {
   out("vm", or_null(domain.vm));
 }
 
+static void describe(JsonObject& out, const MemoryMargin& margin) {
+  out("host", margin.host, "Bytes for the kernel and the services of a host.");
+  out("per_vm", margin.per_vm, "Bytes for each QEMU process, besides the memory of its guest.");
+}
+
 static void describe(JsonObject& out, const ReserveReport& reserve) {
   out.component("Reserve");
   out("required", reserve.required, "The configured number of host failures to tolerate.");
@@ -56,6 +63,9 @@ static void describe(JsonObject& out, const ReserveReport& reserve) {
   out("ok", reserve.ok,
       "The required number of failures and the loss of each failure domain are proven to be "
       "tolerated.");
+  out("checking", reserve.checking,
+      "Set while the result depends on a check that has not ended. ok is false until then.");
+  out("margin", reserve.margin, "The largest memory margin that the reserve keeps on a node.");
   out("proof", reserve.proof);
   out("limit", reserve.limit);
   out("capacity", reserve.capacity,
@@ -106,6 +116,7 @@ static void describe(JsonObject& out, const NodeReport::Device& device) {
   out("name", device.name);
   out("power", device.power);
   out("verified", device.verified, "The device has reported \"on\" since the node booted.");
+  out("checking", device.checking, "Its first query since the node booted has not ended yet.");
   out("fence_failed", device.fence_failed,
       "The last fence with this device did not power the node off.");
   out("duration_ms", device.duration, "The duration of the last status query, or 0.");
@@ -161,6 +172,7 @@ static void describe(JsonObject& out, const NodeReport& node) {
   out("declared", node.declared, "The node is in the configuration.");
   out("capacity", only_if(node.capacity.memory != 0, node.capacity),
       "The hardware. Null until the node has reported it.");
+  out("margin", node.margin, "The memory that the host needs besides that of its guests.");
   out("memory_total", node.memory_total, "Bytes available to VMs.");
   out("memory_used", node.memory_used);
   out("degraded", node.degraded, "memory_used exceeds memory_total.");
@@ -222,6 +234,7 @@ static void describe(JsonObject& out, const ReadinessReport::Problem& problem) {
   out("readiness",
       named(problem.cause, [](CheckCause cause) { return yaml_value(readiness_of(cause)); }),
       "Never ready.");
+  out("checking", problem.reason == notice::need_not_checked, "The check has not ended yet.");
   out("cause", problem.cause);
   out("kind", or_null(problem.kind));
   out("resource", or_null(problem.resource));
@@ -235,6 +248,7 @@ static void describe(JsonObject& out, const ReadinessReport& readiness) {
   out("best", readiness.best, "The best result among the nodes on which the VM is not active.");
   out("ready", readiness.ready, "The status of the whole cluster names at most 32 nodes.");
   out("ready_count", readiness.ready_count);
+  out("checking", readiness.checking, "best is unknown, and a node has not ended its checks yet.");
   out("problems", readiness.problems);
 }
 
@@ -295,6 +309,14 @@ static void describe(JsonObject& out, const FaultToleranceReport& pair) {
       "The share of the time for which checkpoints pause the guest. Null unless it is protected.");
 }
 
+static void describe(JsonObject& out, const RecoveryReport& recovery) {
+  out("failover", recovery.failover, "Its id. Null if the VM has arrived from another site.");
+  out("plan", or_null(recovery.plan), "The recovery plan with which the VM has arrived.");
+  out("state", recovery.state, "Only healthy counts as recovered.");
+  out("healthy_after_ms", recovery.healthy_after,
+      "From the failure of the node, or from the start of the plan's operation.");
+}
+
 static void describe(JsonObject& out, const VmReport& vm) {
   out.component("Vm");
   out("name", vm.name);
@@ -315,6 +337,8 @@ static void describe(JsonObject& out, const VmReport& vm) {
   out("downtime_ms", vm.downtime, "The predicted downtime if the host crashed now, by phase.");
   out("measured_downtime_ms", vm.measured_downtime,
       "The downtime in the last failover, if that was within a day.");
+  out("recovery", vm.recovery,
+      "The last failover, if that was within a day or the guest has not answered since.");
   out("start_blocked", vm.start_blocked,
       "Null unless the VM should run and its last start failed.");
   out("readiness", vm.readiness,
@@ -759,7 +783,8 @@ FailoverReport report_failover(const ClusterState& state, const FailoverRecord& 
     report.vms.push_back({record.names.contains(id) ? record.names.at(id) : id.str(),
                           node_name(state, vm.from.node), vm.to ? node_name(state, *vm.to) : "",
                           since_ring(vm.planned), since_ring(vm.active),
-                          since_ring(vm.create_returned), since_ring(vm.agent), vm.migrations});
+                          since_ring(vm.create_returned), since_ring(vm.agent), vm.migrations,
+                          recovery_state(record, vm, state.time), since_ring(vm.guest.healthy)});
   }
   return report;
 }
@@ -856,6 +881,8 @@ static void describe(JsonObject& out, const FailoverReport::Vm& vm) {
   out("create_returned_ms", vm.create_returned);
   out("agent_ms", vm.agent);
   out("room_migrations", vm.migrations);
+  out("state", vm.state, "Only healthy counts as recovered.");
+  out("healthy_ms", vm.healthy, "When the guest first passed its checks.");
 }
 
 static void describe(JsonObject& out, const FailoverReport& record) {
@@ -867,7 +894,7 @@ static void describe(JsonObject& out, const FailoverReport& record) {
   out("ring_at", record.ring);
   out("ring_at_ms", record.ring.ms);
   out("coordinator", record.coordinator);
-  out("done", record.done);
+  out("done", record.done, "No VM is down, or silent within its boot_grace.");
   out("lost", record.lost);
   out("vms", record.vms);
   out("phases_ms", record.phases);

@@ -149,6 +149,9 @@ class Validator {
     text(d.name, limits::kName);
     text(d.os, limits::kName);
   }
+  void rules(const MemoryMargin& m) {
+    at_most(std::max(m.host, m.per_vm), limits::kMemory, "margin");
+  }
   void rules(const HostFacts& f) {
     at_most(f.undeclared.size(), kUndeclaredLimit, "undeclared");
     at_most(f.stray_definitions.size(), kUndeclaredLimit, "stray_definitions");
@@ -386,6 +389,7 @@ class Validator {
   void rules(const ReportReadiness::Vm& r) {
     at_most(r.problems.size(), kMaxNeedProblems, "problems");
     at_most(r.aliases.size(), kMaxDiskAliases, "aliases");
+    at_most(r.uplinks.size(), kMaxUplinks, "uplinks");
   }
   void rules(const GuestDetails& g) {
     if (g.addresses != canonical_addresses(g.addresses, kMaxGuestAddresses)) {
@@ -412,6 +416,8 @@ class Validator {
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
   void rules(const RbdClient& c) { name(c.address); }
   void rules(const ReportDisks& r) { at_most(r.disks.size(), kMaxWatchedDisks, "disks"); }
+  void rules(const GuestProof& p) { at_most(p.probes.size(), limits::kProbes, "probes"); }
+  void rules(const ReportGuest& r) { text(r.diagnostics, limits::kName); }
   void rules(const GuestRebooted& r) { text(r.reason, limits::kDetail); }
   void rules(const LocksReleased& r) {
     at_most(r.blocklisted.size(), kMaxWatchedDisks, "clients");

@@ -267,6 +267,8 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const GuestRepaired& event) { health.on(*this, event); }
   void on(const GuestRebooted& event) { health.on(*this, event); }
   void on(const ReconfigurationEnded& event) { reconfigurations.on(*this, event); }
+  void on(const GuestDisksSampled& event) { health.on(*this, event); }
+  void on(const DiagnosticsSaved& event) { health.on(*this, event); }
   void on(const GuestResumed& event) { health.on(*this, event); }
   void on(const WatchdogChanged& event) { watchdog.on(*this, event); }
   void on(const RenewerReported& event) {

@@ -29,7 +29,7 @@ struct Disarm {
 };
 
 // Identifies the changes that have passed admission control so far, so that `apply` can detect a
-// Decision that overlooked one of them (docs/decisions/0034).
+// Decision that overlooked one of them (R27).
 struct AdmittedChanges {
   std::uint64_t count = 0;
   // The id of the latest such command. A node may decide on the assumption that its own entry in
@@ -96,9 +96,10 @@ enum class VmCommandKind : std::uint8_t {
   release,  // ends a hold: the operator confirms that the VM does not run outside the cluster
   accept_storage,  // the operator confirms that the node `to` has the current disks (R33)
   force_stop,      // like `stop`, but the guest is destroyed without a shutdown
+  reset_health,    // forgets what the guest has proven; from kGuestRecordLevel
 };
 constexpr VmCommandKind enum_last(VmCommandKind) {
-  return VmCommandKind::force_stop;
+  return VmCommandKind::reset_health;
 }
 // Returns true for the commands that make `stopped` the desired state.
 constexpr bool is_stop(VmCommandKind kind) {
@@ -128,9 +129,11 @@ enum class NodeCommandKind : std::uint8_t {
   undrain,
   set_condition,  // of the kind `external`; `reason` describes it
   clear_condition,
+  test_passed,  // the node has run a test guest; both need kRunFailuresLevel
+  test_failed,  // `reason` has the error
 };
 constexpr NodeCommandKind enum_last(NodeCommandKind) {
-  return NodeCommandKind::clear_condition;
+  return NodeCommandKind::test_failed;
 }
 
 struct NodeCommandEntry {

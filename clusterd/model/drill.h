@@ -1,5 +1,5 @@
-// Drills: tests of the real hosts with a canary VM (decision 0150). clusterctl carries a drill out.
-// The cluster keeps what it has proven and what it must undo, and guards its fences (R39).
+// Drills: tests of the real hosts with a canary VM. clusterctl carries a drill out. The cluster
+// keeps what it has proven and what it must undo, and guards its fences (R39).
 #pragma once
 
 #include <cstddef>
@@ -15,6 +15,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/run_failures.h"
 
 namespace clusterd {
 
@@ -39,8 +40,10 @@ struct NodeProofs {
   DrillProof vms;                             // `took` is the start of the canary
   DrillProof watchdog;                        // `took` lasts until the confirmation of the death
   std::map<std::string, DrillProof> devices;  // `took` is the run of the fence agents
+  RunFailures run_failures{};                 // found in operation, and not by a drill
 
-  CLUSTERD_FIELDS(s.vms, s.watchdog, s.devices);
+  CLUSTERD_FIELDS(s.vms, s.watchdog, s.devices, s.run_failures);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 4; }
   friend bool operator==(const NodeProofs&, const NodeProofs&) = default;
 };
 

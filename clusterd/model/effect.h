@@ -48,7 +48,8 @@ struct EffectTypes {
       RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
-      CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary>;
+      CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary,
+      SaveDiagnostics>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -73,7 +73,7 @@ struct EventTypes {
       SiteCertificateCreated, GuestAddressesChanged, ReconfigurationEnded, MirrorObserved,
       InputsPending, GroupStalled, RenewerReported, VolumeJobProgressed, VolumeJobEnded,
       PoolChecked, SatellitesListed, SatellitesProbed, SatellitesConnected, RelayProgress,
-      RelayLost, NotifyFenced, ReportPair>;
+      RelayLost, NotifyFenced, ReportPair, GuestDisksSampled, DiagnosticsSaved>;
 };
 using Event = LargeVariant<EventTypes>;
 extern template class LargeVariant<EventTypes>;

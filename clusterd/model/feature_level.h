@@ -20,7 +20,8 @@ namespace clusterd {
 // Level 2 added HealthPolicy::memory_dump. Level 3 added satellites, packed sets of nodes,
 // fault-tolerant VMs, FenceDevice::dedicated_port and DissolvedPlan::confirmations. It also
 // corrects three rules: a replica that leaves its plan gets a new lineage, the mirrors of a replica
-// stay in use, and a declined fence is no query of the device.
-inline constexpr std::uint32_t kFeatureLevel = 3;
+// stay in use, and a declined fence is no query of the device. Level 4 added the records of
+// what guests, hosts and backups have proven.
+inline constexpr std::uint32_t kFeatureLevel = 4;
 
 }  // namespace clusterd

@@ -11,6 +11,7 @@
 #include "clusterd/model/cause.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/vm/recovery.h"
 
 namespace clusterd {
 
@@ -98,8 +99,11 @@ struct VmRecovery {
   std::optional<ClusterTime> create_returned;  // libvirt's create call returned
   std::optional<ClusterTime> agent;            // its guest agent responded
   std::uint32_t migrations = 0;                // of other VMs, begun to make room for it
+  GuestRecovery guest{};
 
-  CLUSTERD_FIELDS(s.from, s.to, s.planned, s.active, s.create_returned, s.agent, s.migrations);
+  CLUSTERD_FIELDS(s.from, s.to, s.planned, s.active, s.create_returned, s.agent, s.migrations,
+                  s.guest);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 8; }
   friend bool operator==(const VmRecovery&, const VmRecovery&) = default;
 };
 
@@ -114,7 +118,7 @@ struct FailoverRecord {
   FlatMap<VmId, VmRecovery> vms;
   FlatMap<VmId, std::string> names;
   NodeId coordinator;
-  bool done = false;                // every VM is active again or no longer supposed to run
+  bool done = false;                // no VM is down, or silent within its boot_grace
   FlatMap<NodeId, Notice> cut_off;  // lost nodes that were still alive, and the evidence for that
   // When the power pre-check (R18) found a lost node off. This is usually before `ring`.
   FlatMap<NodeId, ClusterTime> found_off;

@@ -28,6 +28,7 @@ inline constexpr std::uint32_t kFeatureLevels = 0xffff;  // the encoding has 16 
 inline constexpr std::uint32_t kVotes = 1000;            // of one node
 inline constexpr std::uint32_t kTries = 1000;            // attempts, retries, consecutive failures
 inline constexpr std::size_t kHealthNetworks = 64;       // in one health policy
+inline constexpr std::size_t kProbes = 64;               // in one health policy
 inline constexpr Duration kDuration = std::chrono::hours(24 * 366);
 inline constexpr ClusterTime kLatest{253402300799999};  // the end of the year 9999
 

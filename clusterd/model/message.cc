@@ -92,6 +92,7 @@ auto vms(const DedupKey& by_type) {
       [](const GuestRebooted& b) {
         return row(all_nodes, logged, of_vm(reboot_report, b.vm), b.vm);
       },
+      [](const ReportGuest& b) { return row(all_nodes, logged, of_vm(guest_report, b.vm), b.vm); },
       [](const ReportVm& b) { return row(all_nodes, logged, of_vm(vm_report, b.vm), b.vm); },
       [](const ReportAbsent& b) {
         return row(all_nodes, logged,

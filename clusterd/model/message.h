@@ -37,6 +37,7 @@
 #include "clusterd/model/vm/mirror.h"
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/model/vm/reconfiguration.h"
+#include "clusterd/model/vm/guest_record.h"
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
 #include "clusterd/model/vm/volume.h"
@@ -62,7 +63,7 @@ struct BodyTypes {
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
       AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
-      ReportPair>;
+      ReportPair, ReportGuest>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;
@@ -88,7 +89,7 @@ enum class Authors : std::uint8_t { only_voters, all_nodes };
 enum class Logging : std::uint8_t {
   not_logged,
   // A log entry that only reports an observation. It opens no operation, so members acknowledge it
-  // lazily (docs/decisions/0025).
+  // lazily (R11).
   logged,
   // A log entry that an effect or a reply may wait for, so members acknowledge it at once (R1).
   awaited,
@@ -113,6 +114,7 @@ enum class DedupScope : std::uint8_t {
   disk_report,
   lock_release,
   reboot_report,
+  guest_report,
   backup_intent,
   backup_report,
   backup_result,

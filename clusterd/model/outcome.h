@@ -59,9 +59,11 @@ enum class Health : std::uint8_t {
   unknown,       // a check was not run (CheckOutcome::unknown), and no other check fails
   unchecked,     // only in reports, where it replaces `none` for an active VM
   agent_silent,  // only in reports: the default check has failed for its `alarm_after`
+  boot_overdue,  // only in reports: an expected check has not passed within `boot_grace`
+  unproven,      // only in reports: a declared check has never passed
 };
 constexpr Health enum_last(Health) {
-  return Health::agent_silent;
+  return Health::unproven;
 }
 
 }  // namespace clusterd

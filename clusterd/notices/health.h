@@ -14,6 +14,15 @@ CLUSTERD_NOTICE(checks_just_started, (), "the health checks have just started");
 CLUSTERD_NOTICE(check_not_yet_passed, (check), "{check} has not passed yet");
 CLUSTERD_NOTICE(check_never_passed, (check, error),
                 "{check} has not passed since the guest started{error:?: %}");
+CLUSTERD_NOTICE(check_missing, (check, error), "{check} has not passed{error:?: %}");
+CLUSTERD_NOTICE(check_unproven, (check, error), "{check} has never passed{error:?: %}");
+CLUSTERD_NOTICE(boot_uses_disks, (), "it is restarted only once its disks have been idle");
+CLUSTERD_NOTICE(boot_restarts_exhausted, (),
+                "it keeps running because it has reached its restart limit");
+CLUSTERD_NOTICE(boot_screenshot, (vm, node),
+                "for its screen, run `clusterctl vm diagnostics {vm} --to DIR` on {node}");
+CLUSTERD_NOTICE(guest_boot_overdue, (grace, causes),
+                "its boot_grace of {grace} is over, and {causes:*; }");
 CLUSTERD_NOTICE(check_reboot_loop, (check),
                 "{check} has not passed since the guest started, and the guest keeps rebooting");
 CLUSTERD_NOTICE(check_failed, (check, count, error),
@@ -25,7 +34,13 @@ CLUSTERD_NOTICE(guest_agent_silent, (time),
                 "the guest agent has not responded for at least {time}");
 CLUSTERD_NOTICE(alarm_vm_agent_silent, (vm),
                 "the guest agent of {vm} has stopped responding. The guest may hang, and is not "
-                "restarted because it has no declared health check");
+                "restarted because only the agent may have failed");
+CLUSTERD_NOTICE(alarm_vm_boot_overdue, (vm, reason), "{vm} has not come up{reason:?: %}");
+CLUSTERD_NOTICE(alarm_vm_check_never_passed, (vm, reason),
+                "{vm} has a health check that does not protect it{reason:?: %}");
+CLUSTERD_NOTICE(vm_came_up_late, (vm, time), "{vm} has come up after {time}");
+CLUSTERD_NOTICE(command_reset_health, (vm),
+                "The health checks of {vm} are no longer expected until they have passed again");
 
 // Why an unhealthy VM is not restarted. `scope` is a node, a `requires` entry or "profile NAME".
 CLUSTERD_NOTICE(correlated_failure_ongoing, (failing, guests, scope),

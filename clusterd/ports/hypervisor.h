@@ -19,7 +19,8 @@ namespace clusterd {
 using HypervisorEvent =
     std::variant<VmOperationEnded, DomainQueried, DomainsListed, DomainChanged,
                  HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress, FirmwareCaptured,
-                 FirmwareChanged, FirmwareKeysChanged, ReconfigurationEnded, ReportPair>;
+                 FirmwareChanged, FirmwareKeysChanged, ReconfigurationEnded, ReportPair,
+                 DiagnosticsSaved>;
 
 // How long a stop waits for the diagnostics of its guest, not counting a memory dump. Diagnostics
 // that take longer are omitted.
@@ -43,6 +44,8 @@ class Hypervisor {
   virtual void skip_shutdown(const SkipShutdown& request) = 0;
   // Posts GuestResumed, which is delayed if libvirt hangs.
   virtual void resume(const ResumeGuest& request) = 0;
+  // Posts exactly one DiagnosticsSaved, at the latest after kDiagnosticsTimeout.
+  virtual void save_diagnostics(const SaveDiagnostics& request) = 0;
   // Makes no call to libvirt. A failure is only logged.
   virtual void unblock(const UnblockLibvirt& request) = 0;
   // Posts exactly one ReconfigurationEnded, at the latest after the request's timeout. It does not

@@ -8,8 +8,8 @@
 
 namespace clusterd {
 
-using ProberEvent =
-    std::variant<GuestChecked, GuestRepaired, GuestCommandEnded, GuestAddressesChanged>;
+using ProberEvent = std::variant<GuestChecked, GuestRepaired, GuestCommandEnded,
+                                 GuestAddressesChanged, GuestDisksSampled>;
 
 class Prober {
  public:

@@ -362,6 +362,9 @@ void Driver::execute(const DispatchReconfiguration& effect) {
 void Driver::execute(const ResumeGuest& effect) {
   ports_.hypervisor.resume(effect);
 }
+void Driver::execute(const SaveDiagnostics& effect) {
+  ports_.hypervisor.save_diagnostics(effect);
+}
 void Driver::execute(const UnblockLibvirt& effect) {
   ports_.hypervisor.unblock(effect);
 }

@@ -218,6 +218,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const ExcludeFromProbes& effect);
   void execute(const SkipShutdown& effect);
   void execute(const ResumeGuest& effect);
+  void execute(const SaveDiagnostics& effect);
   void execute(const UnblockLibvirt& effect);
   void execute(const DispatchReconfiguration& effect);
   void execute(const DispatchMigration& effect);

@@ -66,9 +66,10 @@ Tone tone_of(VmStatus state, Health health) {
     case VmStatus::running:
       break;
   }
-  if (health == Health::unhealthy) return Tone::bad;
+  if (health == Health::unhealthy || health == Health::boot_overdue) return Tone::bad;
   const bool doubtful = health == Health::degraded || health == Health::suspect ||
-                        health == Health::unknown || health == Health::agent_silent;
+                        health == Health::unknown || health == Health::agent_silent ||
+                        health == Health::unproven;
   return doubtful ? Tone::warn : Tone::ok;
 }
 

@@ -35,7 +35,7 @@ MIRROR_STATES = {"healthy": GOOD, "preparing": INFO, "unknown": "gray", "resynci
                  "unavailable": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
            "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray",
-           "agent_silent": WARN}
+           "agent_silent": WARN, "boot_overdue": BAD, "unproven": WARN}
 
 # The options of each panel type, including all those that Grafana's schema requires.
 LEGEND = {"showLegend": True, "displayMode": "list", "placement": "bottom", "calcs": []}

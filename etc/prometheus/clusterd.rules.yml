@@ -125,6 +125,13 @@ groups:
           summary: "Node {{ $labels.node }} failed three times within an hour and is quarantined"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdnodeflapping
 
+      - alert: ClusterdNodeStartsFailing
+        expr: clusterd:alarm{runbook="NodeStartsFailing"}
+        for: 1m
+        annotations:
+          summary: "VMs fail to start on {{ $labels.node }}, so the reserve does not count on it"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdnodestartsfailing
+
       - alert: ClusterdNodeRenamed
         expr: clusterd:alarm{runbook="NodeRenamed"}
         for: 10m
@@ -392,6 +399,20 @@ groups:
         annotations:
           summary: "A disk lock delays the recovery of VM {{ $labels.vm }} ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterddisklockproblem
+
+      - alert: ClusterdVmBootOverdue
+        expr: clusterd:alarm{runbook="VmBootOverdue"}
+        for: 1m
+        annotations:
+          summary: "The guest of VM {{ $labels.vm }} has not come up"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmbootoverdue
+
+      - alert: ClusterdVmCheckNeverPassed
+        expr: clusterd:alarm{runbook="VmCheckNeverPassed"}
+        for: 5m
+        annotations:
+          summary: "A health check of VM {{ $labels.vm }} has never passed"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmcheckneverpassed
 
       - alert: ClusterdVmAgentSilent
         expr: clusterd:alarm{runbook="VmAgentSilent"}

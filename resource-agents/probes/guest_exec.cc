@@ -100,7 +100,9 @@ void GuestExec::started(const Key& key, std::uint64_t number,
   run->call_pending = false;
   if (const auto* failure = std::get_if<AgentFailure>(&reply)) {
     // There is no PID to poll. A caller that arrived in the meantime receives this failure.
-    deliver(*run, result_of(*failure, "cannot run the command in the guest"));
+    ProbeResult result = result_of(*failure, "cannot run the command in the guest");
+    if (failure->kind == AgentFailure::Kind::rejected) result.kind = ProbeResult::Kind::unknown;
+    deliver(*run, result);
     return forget(key);
   }
   run->pid = std::get<std::int64_t>(reply);

@@ -129,7 +129,7 @@ ProbeResult NetClient::Transfer::error_result(CURLcode code) const {
   const bool local = no_socket || code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT ||
                      code == CURLE_COULDNT_RESOLVE_HOST ||
                      (code == CURLE_COULDNT_CONNECT && is_local_error(static_cast<int>(number)));
-  if (local) return {ProbeResult::Kind::inconclusive, detail};
+  if (local) return {ProbeResult::Kind::unknown, detail};
   if (code == CURLE_OPERATION_TIMEDOUT) return {ProbeResult::Kind::timed_out, detail};
   return failed(detail);
 }

@@ -25,11 +25,12 @@ struct ProbeResult {
     unresponsive,  // the guest agent did not reply
     busy,          // like unresponsive, but the guest has disk or network activity
     inconclusive,  // reveals nothing about the guest, and is not reported
-    unknown,       // the node declines to run the check; reported with its detail
+    unknown,       // the node cannot run the check, or declines to; reported with its detail
   };
 
   Kind kind = Kind::inconclusive;
   std::string detail;
+  bool lacks_agent = false;  // see GuestChecked
 };
 
 // Returns one line of valid UTF-8 without control characters, of at most kMaxDetailBytes.
@@ -42,7 +43,7 @@ struct ProbeResult {
   const std::string detail = doing.empty() ? failure.detail : doing + ": " + failure.detail;
   switch (failure.kind) {
     case AgentFailure::Kind::unresponsive:
-      return {ProbeResult::Kind::unresponsive, detail};
+      return {ProbeResult::Kind::unresponsive, detail, true};
     case AgentFailure::Kind::rejected:
       return {ProbeResult::Kind::failed, detail};
     case AgentFailure::Kind::frozen:

@@ -251,7 +251,7 @@ void ProbeScheduler::on_output(AttemptId id, const ProbeResult& unresponsive,
                                increased(then->packets_sent, now->packets_sent));
   if (!writes) return conclude(id, unresponsive);
   conclude(id, {ProbeResult::Kind::busy,
-                unresponsive.detail + "; the guest has disk or network activity"});
+                unresponsive.detail + "; the guest has disk or network activity", true});
 }
 
 void ProbeScheduler::choose_address(Watch& watch, const std::vector<std::string>& reported) {
@@ -301,7 +301,8 @@ void ProbeScheduler::on_addresses(VmId vm, ResultGate::Serial serial,
   if (watch == nullptr) return;
   watch->address_pending = false;
   post_addresses(*watch, reply);
-  ProbeResult none{ProbeResult::Kind::failed, "no address to probe: the guest agent reports none"};
+  ProbeResult none{ProbeResult::Kind::failed, "no address to probe: the guest agent reports none",
+                   true};
   if (const auto* failure = std::get_if<AgentFailure>(&reply)) {
     none = result_of(*failure, "no address to probe");
     if (!watch->reported.empty()) choose_address(*watch, watch->reported);
@@ -322,7 +323,7 @@ void ProbeScheduler::on_addresses(VmId vm, ResultGate::Serial serial,
       conclude_agent_call(id, none);
     } else if (unresponsive && found->attempt.overdue) {
       // The agent used up the timeout, which counts against the guest.
-      conclude(id, {ProbeResult::Kind::timed_out, none.detail});
+      conclude(id, {ProbeResult::Kind::timed_out, none.detail, true});
     } else if (found->attempt.overdue) {
       conclude(id,
                {ProbeResult::Kind::inconclusive, "the guest's address arrived after the timeout"});
@@ -482,21 +483,21 @@ void ProbeScheduler::conclude(AttemptId id, ProbeResult result) {
     case ProbeResult::Kind::passed:
       count("passed");
       check.output.reset();
-      return report(watch, check, CheckOutcome::passed, result.detail);
+      return report(watch, check, CheckOutcome::passed, result);
     case ProbeResult::Kind::failed:
       count("failed");
-      return report(watch, check, CheckOutcome::failed, result.detail);
+      return report(watch, check, CheckOutcome::failed, result);
     case ProbeResult::Kind::timed_out:
     case ProbeResult::Kind::unresponsive:
       if (!on_time) break;
       count("failed");
-      return report(watch, check, CheckOutcome::failed, result.detail);
+      return report(watch, check, CheckOutcome::failed, result);
     case ProbeResult::Kind::busy:
       if (!on_time) break;
       count("busy");
-      return report(watch, check, CheckOutcome::busy, result.detail);
+      return report(watch, check, CheckOutcome::busy, result);
     case ProbeResult::Kind::unknown:
-      report(watch, check, CheckOutcome::unknown, result.detail);
+      report(watch, check, CheckOutcome::unknown, result);
       break;
     case ProbeResult::Kind::inconclusive:
       break;
@@ -509,7 +510,9 @@ void ProbeScheduler::count(const char* outcome) {
 }
 
 void ProbeScheduler::report(Watch& watch, Check& check, CheckOutcome outcome,
-                            const std::string& detail) {
+                            const ProbeResult& result) {
+  const std::string& detail = result.detail;
+  check.has_passed = check.has_passed || outcome == CheckOutcome::passed;
   const bool network = check.probe && check.probe->port != 0;
   // The guest's address may have changed, so query it again.
   if (network && outcome != CheckOutcome::passed) watch.address.clear();
@@ -521,7 +524,29 @@ void ProbeScheduler::report(Watch& watch, Check& check, CheckOutcome outcome,
   if (known) return;
   gate_.post(watch.request.vm, watch.serial,
              GuestChecked{watch.request.vm, watch.request.watch, check.name, outcome,
-                          sanitize_detail(detail)});
+                          sanitize_detail(detail), check.probe && result.lacks_agent});
+  if (!check.has_passed && outcome != CheckOutcome::unknown) sample_disks(watch);
+}
+
+// A guest that has not come up is restarted only while its disks are idle.
+void ProbeScheduler::sample_disks(Watch& watch) {
+  if (std::exchange(watch.sampling_disks, true)) return;
+  const auto on_reply = [this, vm = watch.request.vm,
+                         serial = watch.serial](const AgentReply<GuestIoCounters>& reply) {
+    Watch* const current = find(vm, serial);
+    if (current == nullptr) return;
+    current->sampling_disks = false;
+    GuestDisksSampled sample{vm, current->request.watch, std::nullopt};
+    const auto* counters = std::get_if<GuestIoCounters>(&reply);
+    if (counters != nullptr && counters->block_reads && counters->block_writes) {
+      sample.requests = *counters->block_reads + *counters->block_writes;
+    }
+    gate_.post(vm, serial, sample);
+  };
+  agent_.output(watch.request.vm,
+                [inbox = reactor_.inbox(), on_reply](const AgentReply<GuestIoCounters>& reply) {
+                  inbox->post([on_reply, reply] { on_reply(reply); });
+                });
 }
 
 void ProbeScheduler::repair(const RepairGuest& request) {

@@ -62,6 +62,7 @@ class ProbeScheduler {
     std::optional<Attempt> attempt;  // set while one is in progress
     std::optional<CheckOutcome> last_outcome;
     std::string last_detail;
+    bool has_passed = false;
     std::optional<GuestIoCounters> output;  // read when the agent last failed; reset by a pass
     std::optional<std::string> heartbeat;   // the previous value
     ScriptRunner::Id script = 0;            // the latest run
@@ -84,6 +85,7 @@ class ProbeScheduler {
     std::vector<AttemptId> waiting;  // attempts that need the address
     bool frozen = false;             // the result of the last guest-fsfreeze-status
     bool freeze_query_pending = false;
+    bool sampling_disks = false;
     bool repairing = false;
     Reactor::Timer repair_limit;
     std::optional<TrackedAddresses> tracked;
@@ -123,7 +125,8 @@ class ProbeScheduler {
   void on_limit(AttemptId id);
   void conclude(AttemptId id, ProbeResult result);
   void count(const char* outcome);
-  void report(Watch& watch, Check& check, CheckOutcome outcome, const std::string& detail);
+  void report(Watch& watch, Check& check, CheckOutcome outcome, const ProbeResult& result);
+  void sample_disks(Watch& watch);
   void end_repair(VmId vm, ResultGate::Serial serial, const ProbeResult& result);
 
   Reactor& reactor_;

@@ -55,7 +55,7 @@ ScriptRunner::Id ScriptRunner::run(std::vector<std::string> command,
     } else {
       const auto& failed = std::get<NotSpawned>(spawned);
       problem.detail = "the script was not started: " + failed.problem;
-      if (!failed.out_of_resources) problem.kind = ProbeResult::Kind::failed;
+      if (!failed.out_of_resources) problem.kind = ProbeResult::Kind::unknown;
       if (failed.untrusted) problem = {ProbeResult::Kind::unknown, failed.problem};
     }
   }
@@ -97,6 +97,10 @@ void ScriptRunner::ended(Id id) {
   std::string detail =
       (how.by_signal ? "killed by signal " : "exit code ") + std::to_string(how.code);
   if (!tail.empty()) detail += ": " + tail;
+  // A shell exits with these codes if this node lacks a program that the script calls.
+  if (!how.by_signal && (how.code == 126 || how.code == 127)) {
+    return finish(id, {ProbeResult::Kind::unknown, std::move(detail)});
+  }
   const bool good = !how.by_signal && is_running(how.code);
   finish(id, {good ? ProbeResult::Kind::passed : ProbeResult::Kind::failed, std::move(detail)});
 }

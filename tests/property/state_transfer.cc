@@ -78,6 +78,7 @@ struct NoHypervisor final : Hypervisor {
   void stop(const DispatchStop&) override {}
   void skip_shutdown(const SkipShutdown&) override {}
   void resume(const ResumeGuest&) override {}
+  void save_diagnostics(const SaveDiagnostics&) override {}
   void unblock(const UnblockLibvirt&) override {}
   void reconfigure(const DispatchReconfiguration&) override {}
   void start_secondary(const StartSecondary&) override {}

@@ -36,6 +36,8 @@ void set_policy_key(BackupPolicy& policy, const std::string& key, const std::str
     policy.every = backup_time(value);
   } else if (key == "test_every") {
     policy.test_every = backup_time(value);
+  } else if (key == "auto_test_every") {
+    policy.auto_test_every = backup_time(value);
   } else if (key == "compare_every") {
     policy.compare_every = backup_time(value);
   } else if (key == "keep") {
@@ -96,6 +98,13 @@ void Player::add_backups() {
     const NodeId id = running_node(word(w, 1)).id();
     faults.erase(id);
     if (word(w, 3) != "none") faults[id] = value_of<BackupError>(w[3]);
+  };
+  commands_["repository-spoils"] = [world](const Words& w) {
+    world().repositories[word(w, 1)].spoils_writes = either(word(w, 2), "yes", "no");
+  };
+  commands_["damage-points"] = [this, world](const Words& w) {
+    auto& points = world().repositories[word(w, 2)].points[sim::vm_id(vm_number(word(w, 1)))];
+    for (sim::SimPoint& point : points) point.damaged = either(word(w, 3), "yes", "no");
   };
   commands_["repository-blobs"] = [world](const Words& w) {
     world().repositories[word(w, 1)].blobs = number(word(w, 2));

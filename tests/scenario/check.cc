@@ -67,6 +67,11 @@ std::string check_report(const std::vector<Report>& reports, const Words& condit
   if constexpr (std::same_as<Report, VmReport>) {
     if (condition[1] == "health") return check_name(report->health, word(condition, 2));
     if (condition[1] == "fault-tolerance") return check_pair(report->fault_tolerance, condition);
+    if (condition[1] == "recovery") {
+      if (!report->recovery) return "it has none";
+      const std::string name(yaml_value(report->recovery->state));
+      return name == word(condition, 2) ? "" : "it is " + name;
+    }
     if (condition[1] == "has-address") return report->addresses.empty() ? "it has none" : "";
   }
   const std::string instead = check_name(report->state, word(condition, 2));
@@ -93,7 +98,7 @@ std::string Player::check(Words condition) const {
   if (first == "quiet") return check_quiet();
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
-  if (first == "tolerates" || first == "reported" || first == "domain")
+  if (first == "tolerates" || first == "reported" || first == "domain" || first == "reserve")
     return check_current(condition);
   if (first == "firmware" || first == "snapshots") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
@@ -154,6 +159,11 @@ std::string Player::check_current(const Words& condition) const {
       const Words state = {word(condition, 1), "state", word(condition, 2)};
       return state[0].starts_with("vm") ? check_report(report.vms, state)
                                         : check_report(report.nodes, state);
+    }
+    if (condition[0] == "reserve") {
+      const std::string other = report.reserve->checking ? "checking" : "insufficient";
+      const std::string shown = report.reserve->ok ? "ok" : other;
+      return "is " + shown == joined(condition, 1) ? "" : "it is " + shown;
     }
     if (condition[0] == "domain") {
       for (const ReserveReport::Domain& domain : report.reserve->domains) {
@@ -285,7 +295,7 @@ std::string Player::check_vm(const Words& condition) const {
     return held == word(condition, 3) ? "" : "it is held by '" + held + "'";
   }
   if (what == "state" || what == "reason" || what == "health" || what == "has-address" ||
-      what == "fault-tolerance") {
+      what == "fault-tolerance" || what == "recovery") {
     return check_report(status().vms, condition);
   }
   throw Failure("expected on, with, nowhere, held by, state, reason or health, not '{}'", what);

@@ -314,6 +314,8 @@ void Player::add_world() {
     std::optional<sim::SimNeedFault> fault;
     if (word(w, 3) == "no-uplink") {
       fault = no_uplink;
+    } else if (w[3] == "isolated" || w[3] == "slow") {
+      fault = w[3] == "slow" ? slow : isolated;
     } else if (w[3] != "ok") {
       fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
     }
@@ -351,6 +353,13 @@ void Player::add_guests() {
   in_guest("break-app", [](sim::SimProber& p, VmId vm) { p.break_app(vm, sim::SimTime::max()); });
   commands_["repair-app"] = [this](const Words& w) {
     cluster().env().broken_apps[sim::vm_id(vm_number(word(w, 1)))] = cluster().now();
+  };
+  // boots vm1 hang|write|work: `write` does not end either, but uses the disks.
+  commands_["boots"] = [this](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    cluster().env().slow_boots.erase(vm);
+    if (word(w, 2) == "work") return;
+    cluster().env().slow_boots[vm] = {sim::SimTime::max(), either(w[2], "write", "hang")};
   };
   in_guest("reboot-guest", [](sim::SimProber& p, VmId vm) { p.reboot(vm, ""); });
   in_guest("watchdog-fires",
@@ -582,11 +591,14 @@ void Player::ctl(const Words& words) {
       {"migrate", VmCommandKind::migrate},
       {"migrate-cancel", VmCommandKind::migrate_cancel},
       {"accept-storage", VmCommandKind::accept_storage},
+      {"reset-health", VmCommandKind::reset_health},
       {"release", VmCommandKind::release}};
   static const std::map<std::string, NodeCommandKind> kNodeCommands = {
       {"fence", NodeCommandKind::fence},
       {"confirm-dead", NodeCommandKind::confirm_dead},
       {"cancel-fence", NodeCommandKind::cancel_fence},
+      {"test-passed", NodeCommandKind::test_passed},
+      {"test-failed", NodeCommandKind::test_failed},
       {"drain", NodeCommandKind::drain},
       {"undrain", NodeCommandKind::undrain}};
   const NodeId at = node(word(words, 1)).id();

@@ -215,10 +215,8 @@ const FactSetters& fact_setters() {
   static const FactSetters kSetters = {
       {"machines", [](auto& facts, auto& v) { facts.machines = name_set(v); }},
       {"may_sleep", [](auto& facts, auto& v) { facts.may_sleep = v == "1"; }},
-      {"arm_watchdog",
-       [](auto& facts, auto& v) {
-         facts.watchdog = {true, v == "1", false};
-       }},
+      {"margin", [](auto& facts, auto& v) { facts.margin.host = gibibytes(v); }},
+      {"arm_watchdog", [](auto& facts, auto& v) { facts.watchdog = {true, v == "1", false}; }},
       {"libvirt", [](auto& facts, auto& v) { facts.no_hypervisor = either(v, "no", "yes"); }},
       {"qemu",
        [](auto& facts, auto& v) {

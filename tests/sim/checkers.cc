@@ -283,6 +283,11 @@ void Checkers::check_had_fault(const SimHost& host, VmId vm) {
   const bool last_fault =
       guest.last_fault >= SimTime(0) && env_.queue.now() - guest.last_fault < kRecentFault;
   if (guest.qemu_hang != SimQemuHang::none) return;
+  const SimSlowBoot* slow = env_.slow_boot(vm);
+  if (slow != nullptr && slow->uses_disks && !guest.agent && !guest.hung && guest.boots == 0 &&
+      guest.state == DomainState::running && !env_.had_storage_hang) {
+    return fail("H1", name_of(host.id) + " interrupts the boot of " + name_of(vm));
+  }
   if (last_fault || guest.hung || guest.app_dead || guest.state != DomainState::running) return;
   // The exception is an agent that the policy requires.
   const DaemonView view = view_of_(host.id);

@@ -145,6 +145,7 @@ SimCluster::SimCluster(SimOptions options)
   };
   network_.on_topology_changed = [this] { links_.topology_changed(); };
   waits_.start();
+  silences_.start();
 }
 
 SimCluster::~SimCluster() = default;

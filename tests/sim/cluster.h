@@ -13,6 +13,7 @@
 #include "tests/sim/checkers.h"
 #include "tests/sim/choice_checker.h"
 #include "tests/sim/node.h"
+#include "tests/sim/silence_checker.h"
 #include "tests/sim/wait_checker.h"
 
 namespace clusterd::sim {
@@ -160,6 +161,7 @@ class SimCluster {
   std::unique_ptr<Checkers> checkers_;
   ChoiceChecker choices_{env_};
   WaitChecker waits_{*this};
+  SilenceChecker silences_{*this};
   std::set<NodeId> shutting_down_;
   // The SimHost::session in which a daemon has left the file for the quorum device's heuristic.
   std::map<NodeId, std::uint64_t> yielding_;

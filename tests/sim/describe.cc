@@ -53,16 +53,17 @@ const char* label(PowerOpKind value) {
   return label_from(std::array{"fence", "query power of", "power on"}, value);
 }
 const char* label(VmCommandKind value) {
-  return label_from(std::array{"start", "stop", "restart", "manage", "unmanage", "migrate",
-                               "migrate-cancel", "release", "accept-storage", "stop --force"},
-                    value);
+  return label_from(
+      std::array{"start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel",
+                 "release", "accept-storage", "stop --force", "reset-health"},
+      value);
 }
 const char* label(ClusterCommandKind value) {
   return label_from(std::array{"disarm", "arm", "shutdown", "start", "recheck"}, value);
 }
 const char* label(NodeCommandKind value) {
   return label_from(std::array{"fence", "confirm-dead", "cancel-fence", "drain", "undrain",
-                               "set-condition", "clear-condition"},
+                               "set-condition", "clear-condition", "test-passed", "test-failed"},
                     value);
 }
 
@@ -109,6 +110,11 @@ class Describer {
                        b.agent ? ", guest agent up" : "",
                        b.health == Health::none ? "" : fmt::format(", {}", name_of(b.health)),
                        because(render(b.health_reason)));
+  }
+  std::string operator()(const ReportGuest& b) const {
+    return fmt::format("ReportGuest: {} has passed {} probes{}{}{}", vm(b.vm),
+                       b.proven.probes.size(), b.proven.agent ? ", has an agent" : "",
+                       b.rebooted ? ", has rebooted" : "", because(b.diagnostics));
   }
   std::string operator()(const ReportAbsent& b) const {
     std::string text = "ReportAbsent:";
@@ -378,6 +384,12 @@ class Describer {
   std::string operator()(const GuestRebooted& e) const {
     return "the guest of " + vm(e.vm) + " rebooted" + because(e.reason);
   }
+  std::string operator()(const GuestDisksSampled& e) const {
+    return fmt::format("the disks of {} have had {} requests", vm(e.vm), e.requests.value_or(0));
+  }
+  std::string operator()(const DiagnosticsSaved& e) const {
+    return "the diagnostics of " + vm(e.vm) + (e.name.empty() ? " were not saved" : " are saved");
+  }
   std::string operator()(const GuestResumed& e) const {
     return "the attempt to resume " + vm(e.vm) + " ended";
   }
@@ -481,6 +493,9 @@ class Describer {
   std::string operator()(const UnblockLibvirt& e) const {
     return (e.kill_qemu ? "restarts libvirt and kills " : "restarts libvirt because of ") +
            vm(e.vm);
+  }
+  std::string operator()(const SaveDiagnostics& e) const {
+    return "saves the diagnostics of " + vm(e.vm);
   }
   std::string operator()(const ResumeGuest& e) const { return "tries to resume " + vm(e.vm); }
   std::string operator()(const DispatchMigration& e) const {

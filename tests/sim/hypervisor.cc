@@ -218,6 +218,10 @@ void SimHypervisor::boot_guest(VmId vm) {
     const auto domain = host_.domains.find(vm);
     if (domain == host_.domains.end() || domain->second.started_by != now.started_by) return;
     if (domain->second.boots != now.boots) return;  // it has rebooted since
+    if (env_.slow_boot(vm) != nullptr) {
+      domain->second.last_fault = env_.queue.now();
+      return boot_guest(vm);
+    }
     domain->second.agent = true;
     changed(vm, StopCause::none);
     if (guest_up_) guest_up_(vm);
@@ -251,6 +255,10 @@ void SimHypervisor::pause_if_storage_lost(VmId vm) {
 void SimHypervisor::set_storage(bool reached) {
   host_.storage_lost = !reached;
   for (const auto& [vm, domain] : host_.domains) pause_if_storage_lost(vm);
+}
+
+void SimHypervisor::save_diagnostics(const SaveDiagnostics& request) {
+  post_later(milliseconds(300), DiagnosticsSaved{request.vm, available_ ? "20270101T000000Z" : ""});
 }
 
 void SimHypervisor::resume(const ResumeGuest& request) {

@@ -82,6 +82,7 @@ class SimHypervisor final : public Hypervisor {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void save_diagnostics(const SaveDiagnostics& request) override;
   void unblock(const UnblockLibvirt& request) override;
   void reconfigure(const DispatchReconfiguration& request) override;
   void start_secondary(const StartSecondary& request) override;
@@ -197,7 +198,8 @@ class SimHypervisor final : public Hypervisor {
   void boot_guest(VmId vm);
   void copy(const DispatchMigration& request, std::uint64_t session);
   void hand_over(const DispatchMigration& request, std::uint64_t session);
-  void end_copy(const DispatchMigration& request, std::uint64_t session, std::string why);
+  void end_copy(const DispatchMigration& request, std::uint64_t session, std::string why,
+                StartError error = StartError::timeout);
   void watch_incoming(VmId vm, OpId op, NodeId from);
   void resume_incoming(const FinishMigration& request, std::uint64_t session);
   void resume_source(VmId vm);

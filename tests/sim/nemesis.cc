@@ -78,6 +78,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"blackout", &Nemesis::blackout},
       {"false_slots", &Nemesis::false_slots},
       {"renewer_faults", &Nemesis::renewer_faults},
+      {"slow_boot", &Nemesis::slow_boot},
   };
   return kinds;
 }
@@ -359,6 +360,16 @@ void Nemesis::application_broken(Prng& prng) {
 void Nemesis::guest_reboots(Prng& prng) {
   const auto guest = any_guest(prng);
   if (guest) guest->first->prober().reboot(guest->second, "");
+}
+
+// The fault shows only if another one makes the guest boot.
+void Nemesis::slow_boot(Prng& prng) {
+  const auto guest = any_guest(prng);
+  SimEnv& env = cluster_.env();
+  if (!guest || env.slow_boot(guest->second) != nullptr) return;
+  if (!guest->first->host().domains.at(guest->second).agent) return;
+  const SimTime until = cluster_.now() + between(prng, seconds(60), seconds(600));
+  env.slow_boots[guest->second] = {until, prng.chance(500)};
 }
 
 // A guest that is being migrated is left alone, because its copy would not have the panic.

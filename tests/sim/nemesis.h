@@ -78,6 +78,7 @@ class Nemesis final : public Actor {
   void application_dies(Prng& prng);
   void application_broken(Prng& prng);
   void guest_reboots(Prng& prng);
+  void slow_boot(Prng& prng);
   void guest_panics(Prng& prng);
   void qemu_hangs(Prng& prng);  // by its own fault, or for a while on its storage
   void guest_blocks_libvirt(Prng& prng);

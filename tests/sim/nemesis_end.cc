@@ -39,6 +39,7 @@ void Nemesis::quiet() {
   cluster_.env().start_errors.clear();
   end_need_faults(cluster_);
   for (auto& [vm, until] : cluster_.env().broken_apps) until = std::min(until, cluster_.now());
+  cluster_.env().slow_boots.clear();
   cluster_.heal();
   cluster_.network().set_qdevice_reachable(true);
   cluster_.devices().repair();

@@ -107,9 +107,24 @@ void SimProber::run_check(VmId vm, const std::string& check) {
   const SimTime takes =
       passes ? env_.between(milliseconds(1), milliseconds(20)) : SimTime(state.timeout);
   GuestChecked ended{vm, watch.number, check, outcome, passes ? "" : "no response"};
+  ended.lacks_agent = state.exec && !agent;
+  state.has_passed = state.has_passed || passes;
+  if (!state.has_passed) sample_disks(vm);
   env_.on_host(host_, takes, [this, what = std::move(ended), session = session_] {
     if (session != session_ || !post_) return;
     if (find_check(what.vm, what.watch, what.check) != nullptr) post_(what);
+  });
+}
+
+// A guest uses its disks only while it boots.
+void SimProber::sample_disks(VmId vm) {
+  const SimDomain& domain = *guest(vm);
+  const SimSlowBoot* slow = env_.slow_boot(vm);
+  const bool is_active = !domain.agent && !domain.hung && (slow == nullptr || slow->uses_disks);
+  const auto requests = static_cast<std::uint64_t>(is_active ? env_.queue.now().count() : 0);
+  const GuestDisksSampled sample{vm, watches_.at(vm).number, requests};
+  env_.on_host(host_, milliseconds(5), [this, sample, session = session_] {
+    if (session == session_ && watches_.contains(sample.vm)) post_(sample);
   });
 }
 
@@ -175,14 +190,20 @@ void SimProber::reboot(VmId vm, const std::string& reason) {
   domain->frozen_from.reset();
   domain->last_fault = env_.queue.now();
   if (post_) post_(GuestRebooted{vm, reason});
+  finish_boot(vm, start, boot);
+  changed(vm);
+}
+
+void SimProber::finish_boot(VmId vm, OpId start, std::uint64_t boot) {
   env_.on_host(host_, env_.between(seconds(5), seconds(20)), [this, vm, start, boot] {
     SimDomain* guest_now = guest(vm);
     if (guest_now == nullptr || guest_now->started_by != start || guest_now->boots != boot) return;
-    guest_now->agent = true;
     guest_now->last_fault = env_.queue.now();
+    if (env_.slow_boot(vm) != nullptr) return finish_boot(vm, start, boot);
+    guest_now->agent = true;
+    if (post_) post_(DomainChanged{vm, StopCause::none});  // libvirt reports the agent's connection
     changed(vm);
   });
-  changed(vm);
 }
 
 }  // namespace clusterd::sim

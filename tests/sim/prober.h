@@ -49,6 +49,7 @@ class SimProber final : public Prober {
     bool scheduled = false;
     bool silent = false;  // in the last check, the guest was alive but its agent did not respond
     bool pass_reported = false;
+    bool has_passed = false;
   };
   struct Watch {
     std::uint64_t number = 0;
@@ -56,6 +57,8 @@ class SimProber final : public Prober {
   };
 
   void schedule_check(VmId vm, const std::string& check, SimTime delay);
+  void sample_disks(VmId vm);
+  void finish_boot(VmId vm, OpId start, std::uint64_t boot);
   void run_check(VmId vm, const std::string& check);
   [[nodiscard]] SimDomain* guest(VmId vm);
   [[nodiscard]] Check* find_check(VmId vm, std::uint64_t number, const std::string& check);

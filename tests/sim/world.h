@@ -56,6 +56,12 @@ struct SimDomain {
   }
 };
 
+// No boot of the guest ends before `until`.
+struct SimSlowBoot {
+  SimTime until{0};
+  bool uses_disks = false;  // as in a file system check, which must not be interrupted
+};
+
 inline constexpr FirmwareKeyId kSimFirmwareKey{1};
 
 struct SimFirmwareFile {
@@ -224,8 +230,9 @@ inline SimTime between(Prng& prng, SimTime low, SimTime high) {
 }
 
 // What is wrong with a resource of one host. With `copy`, the host has its own copy of the disks.
-// With `no_uplink`, a guest still starts on the bridge.
-enum class SimNeedFault : std::uint8_t { missing, hung, copy, no_uplink };
+// With `no_uplink`, a guest still starts on the bridge. An `isolated` one has never had an uplink.
+// With `slow`, libvirt has not validated the XML yet.
+enum class SimNeedFault : std::uint8_t { missing, hung, copy, no_uplink, isolated, slow };
 
 // The state that all simulated components share.
 struct SimEnv {
@@ -254,6 +261,12 @@ struct SimEnv {
   }
   void freeze(SimHost& host);
   void thaw(SimHost& host);
+  // Returns nullptr unless something delays the boots of the guest now.
+  [[nodiscard]] const SimSlowBoot* slow_boot(VmId vm) const {
+    const auto found = slow_boots.find(vm);
+    return found != slow_boots.end() && queue.now() < found->second.until ? &found->second
+                                                                          : nullptr;
+  }
   // Returns whether the VM's disks do not respond on the host.
   [[nodiscard]] bool waits_for_storage(const SimHost& host, VmId vm) const {
     return host.storage_hung && storage_users.contains(vm);
@@ -268,6 +281,7 @@ struct SimEnv {
   std::map<std::string, FlatMap<NodeId, HeartbeatSlot>> heartbeats;
   std::map<VmId, SimImage> images;        // only of the VMs whose disk is on RBD
   std::map<VmId, SimTime> broken_apps;    // the application fails until then, even after a restart
+  std::map<VmId, SimSlowBoot> slow_boots;
   std::map<VmId, SimTime> locked_images;  // every start of the VM fails until then
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
   std::set<NodeId> closed_ports;             // every migration to these hosts fails

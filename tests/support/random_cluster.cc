@@ -69,6 +69,9 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   }
   if (kind == 3)
     return ReportDisks{id, vm.generation, {{"vda", {bad ? DiskIo::hung : DiskIo::ok}}}};
+  if (kind == 4 && !vm.disks.watched && bad) {
+    return ReportGuest{id, vm.guest.resets, {true, {}}, !vm.guest.rebooted, "screen"};
+  }
   if (kind == 4 && !vm.disks.watched) return GuestRebooted{id, problem};
   if (kind == 4)
     return LocksReleased{id, {state.position.epoch, state.position.index}, {}, problem};

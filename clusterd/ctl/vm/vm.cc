@@ -71,7 +71,7 @@ Command diagnostics_command() {
   static std::string directory;
   static std::string record;
   return {"diagnostics",
-          "List or copy the diagnostics saved before an unhealthy VM was stopped",
+          "List or copy the diagnostics of a VM that was unhealthy or did not come up",
           {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true},
            {"--to", &directory, "Copy the newest diagnostics to this directory"},
            {.name = "--from",
@@ -192,6 +192,8 @@ Commands vm_commands() {
       vm_action(Scope::vm, "accept-storage", Kind::accept_storage,
                 "Confirm that the disks of a VM were moved to the storage that a node has now",
                 "--node", "A node that has the current disks"),
+      vm_action(Scope::vm, "reset-health", Kind::reset_health,
+                "Forget which checks a guest has passed, after a deliberate change of the guest"),
       vm_console_command(),
       vm_pause_captures_command(),
       vm_export_command(),

@@ -188,6 +188,14 @@ bool has_checks(const HealthPolicy& policy) {
   return policy.guest_agent.has_value() || !policy.probes.empty();
 }
 
+const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm) {
+  static const HealthPolicy kDefaults;
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return kDefaults;
+  const HealthPolicy* declared = effective_value(state.config, *declaration, &VmPolicy::health);
+  return declared != nullptr ? *declared : kDefaults;
+}
+
 const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return nullptr;

@@ -70,7 +70,8 @@ namespace clusterd {
   return node.stopping_boot == node.boot;
 }
 
-// How long a node may take to come online before its absence raises alarms (decision 0149).
+// How long a node may take to come online before its absence raises alarms
+// (docs/design/interfaces.md#changes-in-progress).
 inline constexpr Duration kNewNodeGrace = std::chrono::minutes(5);
 inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
 
@@ -146,6 +147,8 @@ inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
 [[nodiscard]] std::optional<ResolvedVm> resolved(const ClusterState& state, const VmState& vm);
 // Returns true if the policy has a guest agent check or a probe.
 [[nodiscard]] bool has_checks(const HealthPolicy& policy);
+// Returns the VM's `health` section, even if that has no checks, or the defaults if it has none.
+[[nodiscard]] const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm);
 // Returns nullptr if the VM has no health checks or is a tombstone.
 [[nodiscard]] const HealthPolicy* health_policy(const ClusterState& state, const VmState& vm);
 

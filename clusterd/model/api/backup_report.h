@@ -39,17 +39,18 @@ struct BackupJobReport {
   std::optional<Notice> reason;  // why it waits, or why it has not succeeded
   BackupProgress progress;
   std::optional<BackupResult> result;
+  bool automatic = false;  // as in BackupTask
   CLUSTERD_FIELDS(s.id, s.kind, s.vm, s.repository, s.copy_to, s.state, s.node, s.since, s.ended,
-                  s.reason, s.progress, s.result);
+                  s.reason, s.progress, s.result, s.automatic);
 };
 
 // The condition of one kind of recurring job, from the worst to the best.
 enum class BackupStatus : std::uint8_t {
-  lost,        // the newest point has vanished from the repository
+  lost,        // the newest point has vanished from the repository, or is damaged
   overdue,     // no job has succeeded in time, whether or not one has failed
   failing,     // the latest job has failed
   incomplete,  // see BackupJobStatus; or the newest point lacks a declared disk
-  unknown,     // the reporting node is not synced, or no scan has verified the point in time
+  unknown,     // the reporting node is not synced, or no scan or test has verified it in time
   no_policy,   // neither the VM nor its profile has the key `backup`
   pending,     // a job is expected, and is not late yet
   off,         // the job is deliberately not scheduled

@@ -105,7 +105,8 @@ struct NodeCommand {
 struct ClusterCommand {
   ClusterCommandKind kind = ClusterCommandKind::disarm;
   std::string reason;
-  bool wait = false;  // shutdown: reply when every VM is stopped
+  // shutdown: reply when every VM is stopped. recheck: also wait for the validation of all XML.
+  bool wait = false;
   CLUSTERD_FIELDS(s.kind, s.reason, s.wait);
 };
 struct RecoverCluster {
@@ -239,8 +240,9 @@ struct GetConfigurationHistory {
   CLUSTERD_FIELDS(s.version);
 };
 
-// Connects to the VNC screen of a VM on any node (decision 0113). The payload of the reply admits
-// one viewer: it is the path of a Unix socket for a local user, and a ticket for an HTTP client.
+// Connects to the VNC screen of a VM on any node (docs/design/console.md#screens). The payload of
+// the reply admits one viewer: it is the path of a Unix socket for a local user, and a ticket for
+// an HTTP client.
 struct OpenConsole {
   std::string vm;
   CLUSTERD_FIELDS(s.vm);

@@ -45,6 +45,7 @@ FailoverPhases phases_of(const FailoverRecord& record) {
       {"create_returned",
        since_ring(last(vms, [](const VmRecovery& vm) { return vm.create_returned; }))},
       {"agents", since_ring(last(vms, [](const VmRecovery& vm) { return vm.agent; }))},
+      {"healthy", since_ring(last(vms, [](const VmRecovery& vm) { return vm.guest.healthy; }))},
   }};
 }
 

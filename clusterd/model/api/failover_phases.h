@@ -13,7 +13,7 @@ struct FailoverPhase {
   const char* name = "";
   std::optional<Duration> at;  // nullopt until every node or VM of the record has reached the phase
 };
-using FailoverPhases = std::array<FailoverPhase, 8>;
+using FailoverPhases = std::array<FailoverPhase, 9>;
 
 // Returns the phases of `record`. The time of a phase does not change once it is reached.
 [[nodiscard]] FailoverPhases phases_of(const FailoverRecord& record);

@@ -28,7 +28,7 @@ std::string_view name_of(VmStatus status) {
 
 std::string_view name_of(Health health) {
   return select_name(health, {"none", "booting", "healthy", "degraded", "suspect", "unhealthy",
-                              "unknown", "unchecked", "agent_silent"});
+                              "unknown", "unchecked", "agent_silent", "boot_overdue", "unproven"});
 }
 
 std::string_view name_of(CheckStatus status) {

@@ -18,7 +18,7 @@ bool is_for_operators(const VmCommand& request) {
   switch (kind) {
     case start:  // with `to`, it confirms that no copy runs on that node
     case stop:
-    case force_stop:  // a cluster inside the guests needs it for fencing (decision 0139)
+    case force_stop:  // a cluster inside the guests needs it for fencing (docs/design/fencing.md)
     case restart:
       return to.empty();
     case migrate:
@@ -26,6 +26,7 @@ bool is_for_operators(const VmCommand& request) {
       return !group;
     case manage:
     case unmanage:
+    case reset_health:
     case release:         // can start a second copy
     case accept_storage:  // can start the VM from stale disks
       break;

@@ -89,8 +89,11 @@ struct ReserveReport {
   // The nodes whose crash would be confirmed, but whose loss of all power needs an operator, alone
   // or with their failure domain. This does not affect `ok`. Empty if the configuration accepts it.
   std::vector<std::string> power_loss = {};
+  MemoryMargin margin = {};  // the largest one that a node keeps
+  // Set if the result depends on a check that has not ended yet. `ok` is false then.
+  std::optional<Notice> checking = {};
   CLUSTERD_FIELDS(s.required, s.tolerated, s.at_least, s.ok, s.proof, s.limit, s.capacity,
-                  s.blocking, s.remedy, s.domains, s.power_loss);
+                  s.blocking, s.remedy, s.domains, s.power_loss, s.margin, s.checking);
 };
 
 enum class NodeStatus : std::uint8_t {
@@ -153,8 +156,9 @@ struct NodeReport {
     std::vector<std::string> unreachable_from;  // nodes that get no reply, while others do
     bool fence_failed = false;                  // its last fence did not end with "off"
     DrillProof proof{};
+    bool checking = false;  // its first query during this boot of the node has not ended yet
     CLUSTERD_FIELDS(s.name, s.power, s.verified, s.duration, s.unreachable_from, s.fence_failed,
-                    s.proof);
+                    s.proof, s.checking);
   };
   std::vector<Device> fence_devices;
   std::string cpu_vendor;  // the three CPU fields are empty if unknown
@@ -180,11 +184,12 @@ struct NodeReport {
   DrillProof watchdog_proof{};
   NodeKind kind = NodeKind::voter;
   std::string relay{};  // the voter to which a satellite is attached; otherwise empty
+  MemoryMargin margin{};  // as the host has reported it
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
                   s.cpu_vendor, s.cpu_model, s.cpu_pool, s.fenceable, s.quarantined, s.votes,
                   s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by,
-                  s.conditions, s.vm_proof, s.watchdog_proof, s.kind, s.relay);
+                  s.conditions, s.vm_proof, s.watchdog_proof, s.kind, s.relay, s.margin);
 };
 
 // The predicted downtime of a VM if its node crashed now, by phase.
@@ -286,7 +291,8 @@ struct ReadinessReport {
   };
   std::vector<Problem> problems;
   std::uint32_t ready_count = 0;
-  CLUSTERD_FIELDS(s.best, s.ready, s.problems, s.ready_count);
+  bool checking = false;  // `best` is unknown, and another node has not ended its checks yet
+  CLUSTERD_FIELDS(s.best, s.ready, s.problems, s.ready_count, s.checking);
 };
 
 enum class FirmwareStatus : std::uint8_t {
@@ -370,10 +376,12 @@ struct VmReport {
   std::vector<std::string> defined_on{};       // nodes that a persistent definition excludes
   std::vector<std::string> addresses{};        // as the guest agent currently reports them
   std::optional<FaultToleranceReport> fault_tolerance{};  // nullopt unless that is declared
+  std::optional<RecoveryReport> recovery{};  // nullopt unless it is open or was within a day
   CLUSTERD_FIELDS(s.name, s.uuid, s.desired, s.declared, s.size, s.preemptible, s.group, s.state,
                   s.node, s.health, s.priority, s.reason, s.rto, s.downtime, s.measured_downtime,
                   s.migration_progress, s.start_blocked, s.hold, s.definition, s.disks, s.readiness,
-                  s.firmware, s.snapshots, s.defined_on, s.addresses, s.fault_tolerance);
+                  s.firmware, s.snapshots, s.defined_on, s.addresses, s.fault_tolerance,
+                  s.recovery);
 };
 
 // Returns whether the VM should run, but stays off because its guest has powered itself off.

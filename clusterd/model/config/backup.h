@@ -99,10 +99,12 @@ struct BackupPolicy {
   Quiesce quiesce = Quiesce::attempt;
   std::set<std::string> exclude_disks;               // by target, such as vdb
   std::string copy_to;                               // overrides Repository::copy_to
-  Duration test_every{0};                            // 0: only on request
+  Duration test_every{0};                            // 0: `auto_test_every` applies
   Duration test_timeout = std::chrono::minutes(10);  // for the copy to boot and pass its checks
   // Incremental backups compare all unchanged data with the disks within this time. 0: never.
   Duration compare_every = std::chrono::hours(720);
+  // The interval of the automatic restore tests of a VM without `test_every`. 0: there are none.
+  Duration auto_test_every = std::chrono::hours(720);
 
   CLUSTERD_KEYS(Key("repository", s.repository, as::kName),
                 Key("every", s.every, as::duration(Duration(1000)).or_zero()),
@@ -111,7 +113,9 @@ struct BackupPolicy {
                 Key("copy_to", s.copy_to, as::kName),
                 Key("test_every", s.test_every, as::duration(Duration(1000)).or_zero()),
                 Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
-                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()));
+                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()),
+                Key("auto_test_every", s.auto_test_every, as::duration(Duration(1000)).or_zero()));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 11; }
   friend bool operator==(const BackupPolicy&, const BackupPolicy&) = default;
 };
 

@@ -37,8 +37,8 @@ enum class Admission : std::uint8_t { enforce, warn };
 constexpr auto yaml_values(Admission) {
   return schema::values_up_to<Admission::warn>("enforce", "warn");
 }
-// With `automatic`, the nodes with `arm_watchdog` in their clusterd.yaml self-fence (decision
-// 0124).
+// With `automatic`, the nodes with `arm_watchdog` in their clusterd.yaml self-fence
+// (docs/design/watchdogs.md#arming-by-default).
 enum class OnQuorumLoss : std::uint8_t { freeze, self_fence, automatic };
 constexpr auto yaml_values(OnQuorumLoss) {
   return schema::values_up_to<OnQuorumLoss::automatic>("freeze", "self_fence", "auto");
@@ -444,7 +444,7 @@ struct HealthPolicy {
   Duration default_alarm_after{15000};
 
   CLUSTERD_KEYS(Key("boot_grace", s.boot_grace, as::kDelay), Key("guest_agent", s.guest_agent),
-                Key("probes", s.probes, schema::Format().items(64)),
+                Key("probes", s.probes, schema::Format().items(limits::kProbes)),
                 Key("on_unhealthy", s.on_unhealthy), Key("address", s.address, as::kAddress),
                 Key("repair.command", s.repair, as::kCommand),
                 Key("repair.timeout", s.repair_timeout, as::kTimeout),

@@ -54,6 +54,7 @@ BackupPolicy filter_backup(const BackupPolicy& foreign, const BackupPolicy& trus
   backup.test_every = foreign.test_every;
   backup.test_timeout = foreign.test_timeout;
   backup.compare_every = foreign.compare_every;
+  backup.auto_test_every = foreign.auto_test_every;
   // A prune would also apply it to repositories whose password the forger does not have.
   if (foreign.keep == trusted.keep) backup.keep = foreign.keep;
   return backup;

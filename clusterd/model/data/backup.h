@@ -115,6 +115,15 @@ inline constexpr std::size_t kBackupDetailLimit = 512;
 inline constexpr std::size_t kTestDetailLimit = 128;
 inline constexpr std::size_t kTestCheckLimit = 66;  // the probes, the guest agent and the boot
 
+// The data of a point that a job has read from the repository and found to match its digests.
+struct ReadBack {
+  std::uint64_t bytes = 0;
+  std::uint64_t total = 0;  // of the point, without its holes
+
+  CLUSTERD_FIELDS(s.bytes, s.total);
+  friend bool operator==(const ReadBack&, const ReadBack&) = default;
+};
+
 // The result of one health check in a restore test.
 struct TestedCheck {
   std::string name;
@@ -209,11 +218,13 @@ struct BackupResult {
   PointDisks disks{};                          // backup: those of its point
   LargerDisks larger_disks{};                  // restore; it is not kept in the job's outcome
   SnapshotDisks snapshot_disks{};              // those that have got, or have lost, the snapshot
+  std::optional<ReadBack> read_back{};         // backup, test
 
   CLUSTERD_FIELDS(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced,
                   s.frozen_for, s.full_read, s.points_removed, s.healthy_after, s.checks,
                   s.untouched, s.devices, s.remaining, s.copied, s.parent, s.bytes_compared,
-                  s.difference, s.scan, s.disks, s.larger_disks, s.snapshot_disks);
+                  s.difference, s.scan, s.disks, s.larger_disks, s.snapshot_disks, s.read_back);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 22 : 23; }
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
 
@@ -292,11 +303,15 @@ struct RunBackupJob {
   // Set if the job creates, deletes or reverts to a snapshot; `repository` is then empty. The first
   // two also use `active`, and a creation uses `quiesce`.
   std::optional<DiskSnapshot> snapshot{};
+  // test: if this is set, the job first reads the point's data for up to this long; 0: all of it
+  std::optional<Duration> read_for{};
+  bool without_copy = false;  // test: see BackupTask
 
   CLUSTERD_FIELDS(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time,
                   s.active, s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout,
                   s.retention, s.check_number, s.date, s.utc_offsets, s.kept_points, s.copied,
-                  s.cluster, s.comparison, s.expected, s.count_blobs, s.extra, s.snapshot);
+                  s.cluster, s.comparison, s.expected, s.count_blobs, s.extra, s.snapshot,
+                  s.read_for, s.without_copy);
 };
 
 // Ends a job at once. A job that is unknown or has ended is ignored.

@@ -22,13 +22,18 @@ struct BackupTask {
   std::string copy_to;     // for a copy
   std::string point;       // see RunBackupJob; the state machine chooses that of a backup
   std::string point_name;  // for a backup, and for is_snapshot_job(kind) the name of the snapshot
+  // For a test:
+  bool automatic = false;     // `auto_test_every` has scheduled it
+  bool without_copy = false;  // it is automatic, and only reads the point's data
 
   // Returns whether the job creates, deletes or reverts to a snapshot. It then has no repository.
   [[nodiscard]] bool concerns_snapshot() const {
     return is_snapshot_job(kind) || (kind == BackupJobKind::restore && repository.empty());
   }
 
-  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name);
+  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name, s.automatic,
+                  s.without_copy);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 6 : 8; }
   friend bool operator==(const BackupTask&, const BackupTask&) = default;
 };
 
@@ -133,9 +138,15 @@ struct VmBackups {
   std::optional<KnownPoints> copies{};
   std::string newest_copy{};  // the id of the point that the second repository must have, or empty
   ClusterTime regular_at{};   // the time of the latest point that is not an extra one
+  // Since when automatic tests are scheduled and possible; nullopt while there are none.
+  std::optional<ClusterTime> auto_tests_since{};
+  bool had_agent = false;  // the guest agent had replied before the newest point was stored
+  // A test could not read data that later points inherit. Only a read of all data ends this.
+  bool damaged = false;
 
   CLUSTERD_FIELDS(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies,
-                  s.newest_copy, s.regular_at);
+                  s.newest_copy, s.regular_at, s.auto_tests_since, s.had_agent, s.damaged);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 13; }
   friend bool operator==(const VmBackups&, const VmBackups&) = default;
 };
 
@@ -201,6 +212,8 @@ struct BackupState {
   std::map<std::string, RepositoryState> repositories;  // one for each declared repository
   std::map<VmId, FreezeIntent> freezes;
   DiskSnapshots snapshots;  // only of declared VMs
+  // The policies that were declared before feature level 4 have got their automatic tests.
+  bool has_auto_tests = false;
 
   // Returns whether the node has reported that it cannot use the repository.
   [[nodiscard]] bool is_unusable(const std::string& repository, NodeId node) const {
@@ -210,7 +223,8 @@ struct BackupState {
     return check != record->second.nodes.end() && check->second.error.has_value();
   }
 
-  CLUSTERD_FIELDS(s.jobs, s.vms, s.repositories, s.freezes, s.snapshots);
+  CLUSTERD_FIELDS(s.jobs, s.vms, s.repositories, s.freezes, s.snapshots, s.has_auto_tests);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 6; }
   friend bool operator==(const BackupState&, const BackupState&) = default;
 };
 

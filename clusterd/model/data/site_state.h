@@ -15,6 +15,7 @@
 #include "clusterd/model/data/site_test.h"
 #include "clusterd/model/task.h"
 #include "clusterd/model/vm/definition.h"
+#include "clusterd/model/vm/recovery.h"
 
 namespace clusterd {
 
@@ -95,12 +96,17 @@ struct PlanMember : PlanVm {
   // For a storage adapter, whose points do not name their disks: the guest may have had other
   // disks than the declared ones until this date.
   ClusterTime disks_changed{};
-  // The next two describe the standby's replica. Only reports use them (decision 0149).
+  // The next two describe the standby's replica. Only reports use them
+  // (docs/design/interfaces.md#changes-in-progress).
   std::optional<ClusterTime> empty_since{};      // it has had no recovery point since then
   std::optional<PlanGeneration> protected_in{};  // the last generation in which it had one
+  // Whether the guest has answered since its disks became live, and when that operation began.
+  GuestRecovery guest{};
+  ClusterTime moved_at{};
 
   CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since, s.live_disks, s.disks_changed,
-                  s.empty_since, s.protected_in);
+                  s.empty_since, s.protected_in, s.guest, s.moved_at);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 11; }
   friend bool operator==(const PlanMember&, const PlanMember&) = default;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -16,7 +17,7 @@ namespace clusterd {
 
 // Most of the checked guests that share a node, a `requires` entry or a profile failed together.
 // The cause is probably what they share, so their restarts are suspended for a while
-// (docs/decisions/0014).
+// (docs/design/health.md#guest-checks).
 struct CorrelatedFailure {
   ClusterTime since;
   ClusterTime last;  // when the condition was last observed
@@ -46,8 +47,20 @@ struct GuestChecked {
   std::string check;  // name of the probe, or kAgentCheck
   CheckOutcome outcome = CheckOutcome::failed;
   std::string detail;
+  // The probe failed without reaching the application, because it needs the guest agent or an
+  // address from it. That suggests a hang only if the probe has passed since the guest booted.
+  bool lacks_agent = false;
 
-  CLUSTERD_FIELDS(s.vm, s.watch, s.check, s.outcome, s.detail);
+  CLUSTERD_FIELDS(s.vm, s.watch, s.check, s.outcome, s.detail, s.lacks_agent);
+};
+
+// Follows each failure of a check that has not passed in this watch.
+struct GuestDisksSampled {
+  VmId vm;
+  std::uint64_t watch = 0;
+  std::optional<std::uint64_t> requests;  // reads and writes since QEMU started; nullopt: unknown
+
+  CLUSTERD_FIELDS(s.vm, s.watch, s.requests);
 };
 
 // A guest rebooted, or was reset by its watchdog, within the same QEMU process. It is also the log
@@ -139,10 +152,10 @@ struct GuestCommandEnded {
   CLUSTERD_FIELDS(s.vm, s.ok, s.detail);
 };
 
-// The diagnostics that a node saved before it stopped an unhealthy guest.
+// The diagnostics that a node saved of an unhealthy guest, or of one that did not come up.
 struct SavedDiagnostics {
   std::string name;    // the time in UTC, such as 20261217T093807Z
-  std::string reason;  // why the guest was stopped, as stored on disk
+  std::string reason;  // why they were saved, as stored on disk
   struct File {
     std::string name;
     std::uint64_t size = 0;  // bytes

@@ -44,7 +44,8 @@ struct VoteStatus {
   friend bool operator==(const VoteStatus&, const VoteStatus&) = default;
 };
 
-// What decides whether a node arms its watchdog (decision 0124), as of the start of its daemon.
+// What decides whether a node arms its watchdog (docs/design/watchdogs.md#arming-by-default), as of
+// the start of its daemon.
 struct WatchdogFacts {
   bool has_device = false;   // clusterd.yaml sets `watchdog_device`
   bool chosen = false;       // it sets `arm_watchdog`
@@ -52,6 +53,15 @@ struct WatchdogFacts {
 
   CLUSTERD_FIELDS(s.has_device, s.chosen, s.single_link);
   friend bool operator==(const WatchdogFacts&, const WatchdogFacts&) = default;
+};
+
+// The bytes of physical memory that a host needs besides the memory of its guests.
+struct MemoryMargin {
+  std::uint64_t host = 0;    // for the kernel, the page tables of the guests, and the services
+  std::uint64_t per_vm = 0;  // for each QEMU process
+
+  CLUSTERD_FIELDS(s.host, s.per_vm);
+  friend bool operator==(const MemoryMargin&, const MemoryMargin&) = default;
 };
 
 // What libvirt reports about the host of a node. These facts are replicated, so keep them small.
@@ -81,12 +91,15 @@ struct HostFacts {
   // The daemon runs without libvirt, and has found neither its socket nor a QEMU process.
   bool no_hypervisor = false;
   std::uint32_t qemu_version = 0;  // major * 1,000,000 + minor * 1,000 + micro; 0: unknown
+  MemoryMargin margin{};
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
                   s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor,
-                  s.qemu_version);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 17 : 18; }
+                  s.qemu_version, s.margin);
+  static constexpr std::size_t known_at(std::uint32_t level) {
+    return level < 3 ? 17 : level < 4 ? 18 : 19;
+  }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
 

@@ -34,6 +34,7 @@ inline constexpr Duration kResourceCheckInterval{30000};
 inline constexpr int kRechecksAfterRestore = 2;
 inline constexpr std::size_t kMaxNeedProblems = 3;     // that a node reports for one VM
 inline constexpr std::size_t kMaxDiskAliases = 8;      // that a node reports for one VM
+inline constexpr std::size_t kMaxUplinks = 8;          // that are compared for one VM
 inline constexpr std::size_t kNeedDetail = 200;        // bytes
 inline constexpr std::size_t kMaxDiskDirectory = 200;  // bytes of StorageIdentity::directory
 
@@ -168,6 +169,15 @@ using FormerStorages = std::map<Digest, FormerStorage>;
 
 inline constexpr std::size_t kFormerStorageLimit = 1024 * 1024;  // encoded; about 8,000 disks
 
+// What the nodes have last reported about one bridge. It remains when a node dies or reboots.
+struct BridgeUplinks {
+  IdSet<NodeId> connected;  // their bridge has a working uplink
+  IdSet<NodeId> isolated;
+
+  CLUSTERD_FIELDS(s.connected, s.isolated);
+  friend bool operator==(const BridgeUplinks&, const BridgeUplinks&) = default;
+};
+
 // A node that is in neither `ready` nor `unready` has not reported on these needs since it booted.
 struct VmReadiness {
   Digest needs;               // of all needs; zero if there are none, so that every node is ready
@@ -178,7 +188,13 @@ struct VmReadiness {
   GroupedMap<NodeId, NeedProblems> unready;
   GroupedMap<NodeId, DiskAliases> aliases{};  // only of the nodes that have found some
 
-  CLUSTERD_FIELDS(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases);
+  FlatMap<Digest, BridgeUplinks> uplinks{};  // by need
+  Digest definition{};                       // the key of the need for the VM's present XML
+  IdSet<NodeId> validating{};                // their libvirt has not validated that XML yet
+
+  CLUSTERD_FIELDS(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases,
+                  s.uplinks, s.definition, s.validating);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 10; }
   friend bool operator==(const VmReadiness&, const VmReadiness&) = default;
 };
 
@@ -188,8 +204,11 @@ struct NodeChecks {
   std::uint32_t completed = 0;               // the last one whose results the node has reported
   ReportCalendar calendar{};                 // the latest report of its clock and certificates
   std::uint32_t repositories_completed = 0;  // like `completed`, for the backup repositories
+  bool revalidating = false;                 // libvirt has definitions left to validate
 
-  CLUSTERD_FIELDS(s.boot, s.requested, s.completed, s.calendar, s.repositories_completed);
+  CLUSTERD_FIELDS(s.boot, s.requested, s.completed, s.calendar, s.repositories_completed,
+                  s.revalidating);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 6; }
   friend bool operator==(const NodeChecks&, const NodeChecks&) = default;
 };
 
@@ -200,14 +219,19 @@ struct ReportReadiness {
     NeedProblems problems{};
     std::optional<StorageReference> storage{};  // set if the sender changes the reference
     DiskAliases aliases{};
-    DiskFiles files{};  // those that differ from DiskRecord::files
+    DiskFiles files{};                // those that differ from DiskRecord::files
+    FlatMap<Digest, bool> uplinks{};  // by need; see ResourceResult::uplink
+    bool validating = false;
 
-    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases, s.files);
+    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases, s.files, s.uplinks, s.validating);
+    static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 7; }
   };
   std::map<VmId, Vm> vms;
   std::uint32_t completed = 0;  // see NodeChecks
+  bool revalidating = false;
 
-  CLUSTERD_FIELDS(s.vms, s.completed);
+  CLUSTERD_FIELDS(s.vms, s.completed, s.revalidating);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 2 : 3; }
 };
 
 // A file system or a Ceph pool that is almost full.
@@ -232,9 +256,12 @@ struct ResourceResult {
   std::optional<SpaceShortage> shortage{};  // of a written file, an RBD image or a directory
   // Identifies a written file or device under any name, and is not reused after its deletion.
   std::optional<Digest> file{};
+  // Whether a bridge that passes its check leads off the host; nullopt if that is not known.
+  std::optional<bool> uplink{};
+  bool validating = false;  // libvirt has not validated the definition yet
 
   CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
-                  s.shortage, s.file);
+                  s.shortage, s.file, s.uplink, s.validating);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 
@@ -261,7 +288,9 @@ struct CheckResources {
   // For each need of the kind `definition` in `check`, by its key.
   std::map<Digest, DomainDefinition> definitions{};
 
-  CLUSTERD_FIELDS(s.check, s.forget, s.definitions);
+  std::set<Digest> revalidate{};  // those definitions for which an earlier result does not suffice
+
+  CLUSTERD_FIELDS(s.check, s.forget, s.definitions, s.revalidate);
 };
 
 }  // namespace clusterd

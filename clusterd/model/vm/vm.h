@@ -22,10 +22,10 @@
 
 namespace clusterd {
 
-// A live migration is one operation with two phases (R24, docs/decisions/0015). In `migrate`, the
-// source copies the guest. The target then resumes its copy if the transfer is complete
-// (`migrate_finish`), and destroys it otherwise (`migrate_cleanup`). The same two phases
-// make the secondary of a fault-tolerant VM take over, and remove one that is void.
+// A live migration is one operation with two phases (R24). In `migrate`, the source copies the
+// guest. The target then resumes its copy if the transfer is complete (`migrate_finish`), and
+// destroys it otherwise (`migrate_cleanup`). The same two phases make the secondary of a
+// fault-tolerant VM take over, and remove one that is void.
 //
 // In `restore`, a job writes the disks (model/data/restore.h). Afterwards, the executor reports the
 // state of the domain (`restore_cleanup`), and also new firmware files (`restore_finish`).
@@ -184,7 +184,8 @@ struct VmOperationEnded {
   DomainState state = DomainState::absent;
   std::string detail;
   std::string diagnostics{};  // see VmOperationResult
-  // For a start that is not `done`: the error that libvirt returned, if it returned in time.
+  // For a start that is not `done`: the error that libvirt returned, if it returned in time. For a
+  // failed migration: `unrecognized` if QEMU has exited on the target.
   StartError start_error = StartError::timeout;
   ExternalMigration external = ExternalMigration::none;  // valid unless unknown
   std::optional<ObservedDevices> devices{};  // those that were saved, if the domain is absent
@@ -223,7 +224,7 @@ struct DispatchStart {
                   s.removes_copies);
 };
 
-// Why a guest is being stopped. Its node saves this together with the guest's diagnostics.
+// Why the diagnostics of a guest are saved. Its node stores this with them.
 struct DiagnosticsRequest {
   std::string name;  // of the VM
   std::optional<Notice> summary;
@@ -232,6 +233,21 @@ struct DiagnosticsRequest {
   Duration memory_dump{0};     // the time limit for a memory dump; 0: no dump
 
   CLUSTERD_FIELDS(s.name, s.summary, s.checks, s.agent, s.memory_dump);
+};
+
+// Saves the diagnostics of a guest that keeps running. The reply is DiagnosticsSaved.
+struct SaveDiagnostics {
+  VmId vm;
+  DiagnosticsRequest request;
+
+  CLUSTERD_FIELDS(s.vm, s.request);
+};
+
+struct DiagnosticsSaved {
+  VmId vm;
+  std::string name;  // empty if nothing was saved
+
+  CLUSTERD_FIELDS(s.vm, s.name);
 };
 
 struct DispatchStop {

@@ -16,6 +16,7 @@
 #include "clusterd/model/vm/disk_record.h"
 #include "clusterd/model/vm/fault_tolerance.h"
 #include "clusterd/model/vm/firmware.h"
+#include "clusterd/model/vm/guest_record.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/model/vm/reconfiguration.h"
@@ -70,13 +71,16 @@ struct VmState {
   DiskRecord disks;
   LiveChanges live;
   std::optional<FaultTolerance> fault_tolerance;  // nullopt: it is and was an ordinary VM
+  GuestRecord guest;
 
   CLUSTERD_FIELDS(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
                   s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause,
                   s.eligible_since, s.last_host, s.failover, s.failures, s.stops_failed,
                   s.next_stop, s.migration, s.restraints, s.definition, s.stale_target, s.hold,
-                  s.firmware, s.readiness, s.disks, s.live, s.fault_tolerance);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 27 : 28; }
+                  s.firmware, s.readiness, s.disks, s.live, s.fault_tolerance, s.guest);
+  static constexpr std::size_t known_at(std::uint32_t level) {
+    return level < 3 ? 27 : level < kGuestRecordLevel ? 28 : 29;
+  }
   CLUSTERD_LARGE_STRUCT(VmState);
 };
 

@@ -167,6 +167,7 @@ class CopyChecker final : libvirt::GuestAgent, Sink<ProberEvent> {
   }
 
   void on_posted(ProberEvent event) override {
+    if (std::holds_alternative<GuestDisksSampled>(event)) return;  // a copy is never restarted
     loop_.inbox()->post([this, checked = std::get<GuestChecked>(std::move(event))] {
       TestOutcome outcome = TestOutcome::failed;
       if (checked.outcome == CheckOutcome::passed) outcome = TestOutcome::passed;

@@ -207,6 +207,8 @@ AgentReply<GuestIoCounters> read_output(Session& session, VmId vm) {
       const std::string_view field = value.field;
       if (field.starts_with("block.") && field.ends_with(".wr.reqs")) {
         add(output.block_writes, value.value.ul);
+      } else if (field.starts_with("block.") && field.ends_with(".rd.reqs")) {
+        add(output.block_reads, value.value.ul);
       } else if (field.starts_with("net.") && field.ends_with(".tx.pkts")) {
         add(output.packets_sent, value.value.ul);
       }

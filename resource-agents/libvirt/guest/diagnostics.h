@@ -1,5 +1,5 @@
-// Collects the diagnostics of an unhealthy guest before it is stopped. The functions run on a
-// worker and may block. At the deadline, the stop proceeds with the files that exist by then.
+// Collects the diagnostics of a guest that is unhealthy or has not come up. The functions run on a
+// worker and may block. At the deadline, a stop proceeds with the files that exist by then.
 #pragma once
 
 #include <string>

@@ -47,8 +47,7 @@ std::uint64_t size_of(const fs::path& set_name) {
   return sum;
 }
 
-std::string time_now() {
-  const std::time_t now = std::time(nullptr);
+std::string set_name_at(std::time_t now) {
   std::tm parts{};
   gmtime_r(&now, &parts);
   char text[32];
@@ -121,9 +120,12 @@ Result<std::string> DiagnosticsStore::begin(VmId vm) {
   if (Status made = make_private(directory_); !made) return made.error();
   if (!has_space(kMaxSetSize)) return Error{kDiskFull};
   if (Status made = make_private(path_of(vm)); !made) return made.error();
-  std::string name = time_now();
-  const fs::path path = fs::path(path_of(vm)) / name;
   std::error_code problem;
+  // The stop of a guest may follow the screenshot of its overdue boot within the same second.
+  const std::time_t now = std::time(nullptr);
+  std::string name = set_name_at(now);
+  if (fs::exists(fs::path(path_of(vm)) / name, problem)) name = set_name_at(now + 1);
+  const fs::path path = fs::path(path_of(vm)) / name;
   if (!fs::create_directory(path, problem)) {
     return Error{path.string() + ": " + (problem ? problem.message() : "already exists")};
   }

@@ -28,8 +28,8 @@ class DiagnosticsStore {
   DiagnosticsStore(std::string state_dir, std::uint64_t limit);
 
   // Deletes the oldest sets as needed and creates an empty one. Returns its name, the time in UTC.
-  // Fails if the store is disabled, the disk is nearly full, or the VM has a set of the same
-  // second.
+  // Fails if the store is disabled, the disk is nearly full, or the VM has sets of this
+  // second and the next.
   [[nodiscard]] Result<std::string> begin(VmId vm);
   // Creates a file in a set. Fails if the file exists or the set would exceed kMaxSetSize.
   [[nodiscard]] Status write(VmId vm, const std::string& set_name, const std::string& file,

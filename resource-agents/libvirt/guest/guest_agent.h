@@ -42,6 +42,7 @@ struct AgentAlive {};
 struct GuestIoCounters {
   std::optional<std::uint64_t> block_writes;  // write requests, summed over all disks
   std::optional<std::uint64_t> packets_sent;  // summed over all interfaces
+  std::optional<std::uint64_t> block_reads{};
 };
 
 class GuestAgent {

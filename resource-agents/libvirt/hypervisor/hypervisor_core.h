@@ -110,6 +110,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   void finish(VmOperationEnded ended, Ticket& ticket);
   void expire_operation(OpId op, VmId vm, const std::string& detail, const std::string& set_name);
   void stop(const DispatchStop& request, const std::string& set_name);
+  void collect(Session& session, const SaveDiagnostics& wanted, Clock::time_point begun,
+               SharedText& name);
   void stop_with_diagnostics(const DispatchStop& request);
   void stop_with_memory(const DispatchStop& request, const std::string& set_name);
   void resume(Session& session, VmId vm, Clock::time_point deadline);

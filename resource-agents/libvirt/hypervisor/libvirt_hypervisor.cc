@@ -158,27 +158,45 @@ void LibvirtHypervisor::Core::stop(const DispatchStop& request, const std::strin
           "the VM did not stop in time", set_name);
 }
 
+// `name` is set as soon as the directory exists, so that an incomplete set is reported too.
+void LibvirtHypervisor::Core::collect(Session& session, const SaveDiagnostics& wanted,
+                                      Clock::time_point begun, SharedText& name) {
+  const auto set_name = diagnostics.begin(wanted.vm);
+  if (!set_name) {
+    return log(fmt::format("Cannot save the diagnostics of {}: {}", wanted.request.name,
+                           set_name.error().message));
+  }
+  name.set(set_name.value());
+  collect_diagnostics(session, diagnostics, set_name.value(), wanted.vm, wanted.request, begun);
+}
+
+void LibvirtHypervisor::save_diagnostics(const SaveDiagnostics& request) {
+  const auto begun = Clock::now();
+  const auto name = std::make_shared<SharedText>();
+  const auto reply = [core = core_, vm = request.vm, name] {
+    core->outbox.post(DiagnosticsSaved{vm, name->get()});
+  };
+  core_->pool.submit(
+      {WorkKind::faulty_guest, request.vm, begun + kDiagnosticsTimeout,
+       [core = core_, request, begun, name, reply](Session& session, Ticket& ticket) {
+         core->collect(session, request, begun, *name);
+         if (ticket.claim()) reply();
+       },
+       reply});
+}
+
 // Starts the stop exactly once: after the diagnostics are collected, or at their deadline.
 void LibvirtHypervisor::Core::stop_with_diagnostics(const DispatchStop& request) {
   const auto begun = Clock::now();
   const auto core = shared_from_this();
-  // Set as soon as the directory exists, so that an incomplete set is reported too.
   const auto name = std::make_shared<SharedText>();
   pool.submit({WorkKind::faulty_guest, request.vm, begun + kDiagnosticsTimeout,
                [core, request, begun, name](Session& session, Ticket& ticket) {
-                 const auto set_name = core->diagnostics.begin(request.vm);
-                 if (set_name) {
-                   name->set(set_name.value());
-                   collect_diagnostics(session, core->diagnostics, set_name.value(), request.vm,
-                                       *request.diagnostics, begun);
-                 } else {
-                   core->log(fmt::format("Cannot save the diagnostics of {}: {}",
-                                         request.diagnostics->name, set_name.error().message));
-                 }
+                 core->collect(session, {request.vm, *request.diagnostics}, begun, *name);
                  if (!ticket.claim()) return;
-                 if (set_name && request.diagnostics->memory_dump > Duration(0) &&
+                 if (!name->get().empty() && request.diagnostics->memory_dump > Duration(0) &&
                      !core->stops.is_skipped(request.vm, request.op)) {
-                   core->stop_with_memory(request, set_name.value());
+                   core->stop_with_memory(request, name->get());
                  } else {
                    core->stop(request, name->get());
                  }

@@ -75,6 +75,7 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void save_diagnostics(const SaveDiagnostics& request) override;
   void unblock(const UnblockLibvirt& request) override;
   void reconfigure(const DispatchReconfiguration& request) override;
   void migrate(const DispatchMigration& request) override;

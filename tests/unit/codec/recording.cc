@@ -15,6 +15,17 @@ using namespace clusterd::test;
 
 namespace {
 
+std::vector<Event> guest_events(VmId vm) {
+  return {
+      GuestChecked{vm, 3, "web", CheckOutcome::busy, "timeout"},
+      GuestRepaired{vm, 3, true, "exit code 0"},
+      GuestRebooted{vm, "its watchdog reset it"},
+      GuestResumed{vm},
+      GuestDisksSampled{vm, 3, 1200},
+      DiagnosticsSaved{vm, "20270101T000000Z"},
+  };
+}
+
 std::vector<Event> sample_events() {
   const VmId vm{numbered_uuid(3, 1)};
   const OpId op{Epoch(7), LogIndex(120)};
@@ -45,15 +56,11 @@ std::vector<Event> sample_events() {
       StopRequested{},
       MessageRejected{NodeId(2), "malformed"},
       PeersSilent{{NodeId(1), NodeId(3)}},
-      GuestChecked{vm, 3, "web", CheckOutcome::busy, "timeout"},
-      GuestRepaired{vm, 3, true, "exit code 0"},
-      GuestRebooted{vm, "its watchdog reset it"},
       WatchdogChanged{true, Instant(Duration(7000)), Duration(5000), Duration(3000), "iTCO_wdt"},
       RenewerReported{3, Instant(Duration(7000)), {}, {{NodeId(2), Instant{}}}, {true, false}},
       FirmwareCaptured{vm, 10, {{FirmwareKind::uefi, {"/vars"}}}, "no key"},
       FirmwareChanged{vm},
       FirmwareKeysChanged{},
-      GuestResumed{vm},
       ReconfigurationEnded{op, vm},
       MirrorObserved{"m", 3, {.primary = true}, true, "EIO"},
       VolumeJobProgressed{op, 40},
@@ -95,6 +102,7 @@ std::vector<Event> sample_events() {
       ResourceAgentEnded{"fs", AgentResult::failed, "timeout"},
       ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}},
       LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}};
+  for (const Event& event : guest_events(vm)) events.push_back(event);
   for (const Message& message : sample_messages()) {
     events.push_back(Delivered{n2, message, Digest(6)});
   }

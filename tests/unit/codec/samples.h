@@ -111,6 +111,7 @@ inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op
                                {"192.0.2.7"},
                                {{"web", {CheckStatus::failing, "refused"}}},
                                Health::none}}}}),
+      sample_of(ReportGuest{vm, 1, {true, {Digest(7)}}, true, "20270101T000000Z"}),
       sample_of(GuestRebooted{vm, "its watchdog device triggered a reset"})};
 }
 

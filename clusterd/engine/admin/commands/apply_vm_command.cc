@@ -11,6 +11,7 @@
 #include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/lifecycle/apply_guest.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
@@ -22,7 +23,7 @@ namespace {
 // The subcommands of `clusterctl vm`, indexed by VmCommandKind.
 constexpr auto kVmCommandNames = std::to_array<std::string_view>(
     {"start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel", "release",
-     "accept-storage", "stop --force"});
+     "accept-storage", "stop --force", "reset-health"});
 static_assert(kVmCommandNames.size() == static_cast<std::size_t>(enum_last(VmCommandKind{})) + 1);
 
 void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
@@ -53,6 +54,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
     case VmCommandKind::migrate:
     case VmCommandKind::migrate_cancel:
     case VmCommandKind::accept_storage:
+    case VmCommandKind::reset_health:
       return;
   }
   vm.restart_requested = kind == VmCommandKind::restart && active_on(vm);
@@ -177,6 +179,7 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
   if (body.kind == VmCommandKind::migrate) return request_migration(entry, body);
   if (body.kind == VmCommandKind::migrate_cancel) return cancel_migration(state, body.vm, vm);
   if (body.kind == VmCommandKind::accept_storage) return accept_storage(state, body.vm, body.to);
+  if (body.kind == VmCommandKind::reset_health) return reset_health(state, body.vm, vm);
   if (body.kind == VmCommandKind::restart) {
     if (auto rejection = check_restart(state, body.vm, vm)) return rejection;
     if (auto unsafe = disk_blocker(state, body.vm, vm)) return unsafe;  // it would only stop
@@ -188,7 +191,9 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
     entry.note = body.decision->warning;
   }
   track_command(entry, body);
+  const DesiredState before = desired(vm);
   set_desired_state(vm, body.kind, state.time);
+  if (desired(vm) != before) renew_pending_boot(state, vm);  // a repeated command hides no alarm
   if (is_stop(body.kind) && vm.disks.restore) vm.disks.restore->starts_vm = false;
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);
   record(state, EventKind::command, std::nullopt, body.vm,

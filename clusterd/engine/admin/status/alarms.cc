@@ -17,6 +17,7 @@
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/placement/secondaries/pair_status.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
@@ -29,6 +30,7 @@
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/replica.h"
+#include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -103,6 +105,9 @@ void add_node_alarms(const ClusterState& state, const LocalView& local, const No
                          ? notice::alarm_node_lost(node.name, reason)
                          : notice::alarm_node_fencing(node.name, reason));
   }
+  if (const auto failing = general_run_failure(state.nodes.at(node.id))) {
+    alarms.push_back(notice::alarm_node_starts_failing(node.name, failing));
+  }
   if (const auto quarantine = quarantine_notice(state.nodes.at(node.id), now)) {
     alarms.push_back(notice::alarm_node_quarantined(node.name, quarantine));
   }
@@ -128,7 +133,16 @@ void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
   if (vm.state == VmStatus::running && vm.health == Health::unhealthy) {
     alarms.push_back(notice::alarm_vm_unhealthy(vm.name, vm.reason));
   }
-  if (vm.health == Health::agent_silent) alarms.push_back(notice::alarm_vm_agent_silent(vm.name));
+  if (vm.reason && vm.reason->contains(notice::guest_boot_overdue)) {
+    alarms.push_back(notice::alarm_vm_boot_overdue(vm.name, vm.reason));
+  }
+  if (vm.health == Health::unproven) {
+    alarms.push_back(notice::alarm_vm_check_never_passed(vm.name, vm.reason));
+  }
+  if (vm.health == Health::agent_silent ||
+      (vm.reason && vm.reason->contains(notice::guest_agent_silent))) {
+    alarms.push_back(notice::alarm_vm_agent_silent(vm.name));
+  }
 }
 
 // Three reboots within an hour are more than an administrator normally causes.
@@ -166,22 +180,6 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
   }
 }
 
-// Returns whether a fence device has not been queried yet since it was declared or its node booted.
-// That query is due at once, and ends or times out.
-bool awaits_first_query(const ClusterState& state, NodeId id) {
-  const NodeDeclaration* declaration = node_declaration(state, id);
-  const NodeState& node = state.nodes.at(id);
-  if (declaration == nullptr || member_of(state, id) == nullptr || node.facts.may_sleep)
-    return false;
-  for (const auto& level : declaration->fencing) {
-    for (const std::string& device : level) {
-      const auto status = node.device_status.find(device);
-      if (status == node.device_status.end() || status->second.boot != node.boot) return true;
-    }
-  }
-  return false;
-}
-
 // Adds an alarm for each running node that cannot be fenced. Returns true if there are such nodes,
 // but all of them only wait for the first query of a device.
 bool add_unfenceable_nodes(const ClusterState& state, const StatusReport& report, Alarms& alarms) {
@@ -192,7 +190,7 @@ bool add_unfenceable_nodes(const ClusterState& state, const StatusReport& report
                     node.state == NodeStatus::joining;
     if (!up || !needs_fencing(state, node) || node.fenceable) continue;
     ++unfenceable;
-    if (awaits_first_query(state, node.id)) {
+    if (std::ranges::any_of(node.fence_devices, &NodeReport::Device::checking)) {
       ++waiting;
     } else if (node.state != NodeStatus::joining && !lacks_fence_device(node)) {
       alarms.push_back(notice::alarm_node_unfenceable(node.name));

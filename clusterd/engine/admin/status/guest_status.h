@@ -7,10 +7,10 @@
 
 namespace clusterd {
 
-// Sets the addresses, and the health according to the default check. The state and the health of
-// `report` must be set.
+// Sets the addresses, and the health according to the default check and to the checks that have not
+// passed. The state and the health of `report` must be set.
 void report_guest(const ClusterState& state, const LocalView& local, const VmId& id,
-                  VmReport& report);
+                  ClusterTime now, VmReport& report);
 
 // Sets the measured load and the results of the checks. `report.vm` must be set.
 void explain_guest(const ClusterState& state, const LocalView& local, const VmId& id,

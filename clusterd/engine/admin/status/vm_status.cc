@@ -419,6 +419,17 @@ void report_manual_fence(const ClusterState& state, const VmState& vm, VmReport&
   if (hangs) report.reason = join_reasons(report.reason, describe_manual_fence(state, host->node));
 }
 
+// A guest whose writes are held may still pass its checks.
+void report_held_io(const ClusterState& state, const VmState& vm, VmReport& report) {
+  const auto host = active_on(vm);
+  const auto held = host ? vm_storage().held_io(state, vm, host->node) : std::nullopt;
+  if (!held || report.state == VmStatus::unknown) return;
+  if (report.health != Health::unhealthy) report.health = Health::suspect;
+  if (!report.reason || !report.reason->contains(notice::mirror_writes_held)) {
+    report.reason = join_reasons(report.reason, held);
+  }
+}
+
 // In a restricted view, a guest hangs until the node with its other copy is confirmed dead (M2).
 void report_lost_mirror_peer(const ClusterState& state, const VmId& id, ClusterTime now,
                              VmReport& report) {
@@ -434,11 +445,7 @@ void report_lost_mirror_peer(const ClusterState& state, const VmId& id, ClusterT
   const VmState& vm = state.vms.at(id);
   const auto host = active_on(vm);
   if (lost.empty() || !host || lost.contains(host->node)) return;
-  const auto held = vm_storage().held_io(state, vm, host->node);
-  if (!held) return;
-  if (!report.reason || !report.reason->contains(notice::mirror_writes_held)) {
-    report.reason = join_reasons(report.reason, held);
-  }
+  if (!vm_storage().held_io(state, vm, host->node)) return;
   for (const NodeId node : lost) {
     const Notice wait = describe_fence_wait(state, node, now);
     report.reason =
@@ -526,9 +533,10 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   }
   report_firmware(state, id, report);
   report_disks(state, id, now, report);
-  report_guest(state, local, id, report);
+  report_guest(state, local, id, now, report);
   report_lost_storage(state, id, outlook, now, report);
   report_manual_fence(state, vm, report);
+  report_held_io(state, vm, report);
   report_lost_mirror_peer(state, id, now, report);
   report.fault_tolerance = report_fault_tolerance(state, id, outlook.plan, now);
   return report;

@@ -69,6 +69,8 @@ void count_guest(Guests& guests, const ClusterState& state, const VmState& vm,
     case Health::none:
     case Health::unchecked:
     case Health::agent_silent:
+    case Health::boot_overdue:
+    case Health::unproven:
     case Health::booting:
     case Health::unknown:
       return;
@@ -175,14 +177,6 @@ void add_blocker(HealthBlocker& result, const CorrelatedFailure& failure, const 
 }
 
 }  // namespace
-
-const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm) {
-  static const HealthPolicy kDefaults;
-  const VmDeclaration* declaration = vm_declaration(state, vm);
-  if (declaration == nullptr) return kDefaults;
-  const HealthPolicy* declared = effective_value(state.config, *declaration, &VmPolicy::health);
-  return declared != nullptr ? *declared : kDefaults;
-}
 
 bool restarts_when_unhealthy(const ClusterState& state, const VmState& vm) {
   const VmDeclaration* declaration = vm_declaration(state, vm);

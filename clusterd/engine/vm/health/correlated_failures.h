@@ -1,4 +1,4 @@
-// Detects guests that fail their checks together (docs/decisions/0014). Pure.
+// Detects guests that fail their checks together (docs/design/health.md#guest-checks). Pure.
 //
 // If most guests on a node fail, or most guests with the same `requires` entry or profile (called a
 // group here, and unrelated to a VM's `group`), the cause is probably what they share. Restarting
@@ -10,6 +10,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -20,9 +21,6 @@ inline constexpr Duration kCorrelationGrace{60000};
 inline constexpr Duration kMaxCorrelationDelay{300000};
 // When guests are restarted one at a time, each delays the next by at most this long.
 inline constexpr Duration kSerialRestartTimeout{180000};
-
-// Returns the VM's `health` section, even if that has no checks, or the defaults if it has none.
-[[nodiscard]] const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm);
 
 // Returns true if the VM's `on_unhealthy` is not `alert`, and it has health checks, has crashed or
 // has a hung QEMU.

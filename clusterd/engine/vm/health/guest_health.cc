@@ -1,8 +1,10 @@
 #include "clusterd/engine/vm/health/guest_health.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/notices/health.h"
 
 namespace clusterd {
@@ -12,10 +14,9 @@ struct Check {
   std::string name;  // as in GuestChecked
   std::uint32_t failure_threshold = 1;
   bool required = false;
+  const Probe* probe = nullptr;  // nullptr for the guest agent
 
-  [[nodiscard]] Notice label() const {
-    return name == kAgentCheck ? notice::check_guest_agent() : notice::check_probe(name);
-  }
+  [[nodiscard]] Notice label() const { return check_label(name); }
 };
 
 std::vector<Check> checks_of(const HealthPolicy& policy) {
@@ -25,7 +26,7 @@ std::vector<Check> checks_of(const HealthPolicy& policy) {
     checks.push_back({kAgentCheck, agent->failure_threshold, agent->required});
   }
   for (const Probe& probe : policy.probes) {
-    checks.push_back({probe.name, probe.failure_threshold, probe.required});
+    checks.push_back({probe.name, probe.failure_threshold, probe.required, &probe});
   }
   return checks;
 }
@@ -42,32 +43,71 @@ HealthStatus provisional_status(const HealthStatus& inherited) {
   return inherited;
 }
 
-// A kernel that panics at boot reboots each time before a check can reach its failure threshold.
-bool is_in_reboot_loop(const GuestWatch& watch) {
+// A kernel that panics at boot reboots each time before a check can reach its failure threshold,
+// and reads its disks meanwhile. The loop counts only just after a reboot, when a restart
+// interrupts nothing, because the next boot may be the last one of an update. Returns the end of
+// that time, or nullopt if there is no loop.
+std::optional<Instant> reboot_loop_end(const GuestWatch& watch) {
   constexpr std::uint32_t kMaxSilentBoots = 3;
-  return watch.silent_boots > kMaxSilentBoots;
+  constexpr Duration kFirmwareTime{5000};
+  const bool loops = watch.silent_boots > kMaxSilentBoots &&
+                     watch.since - watch.silent_since >= watch.policy.boot_grace &&
+                     passed_checks(watch).empty();
+  if (!loops) return std::nullopt;
+  const bool restarts = watch.policy.on_unhealthy != OnUnhealthy::alert;
+  return watch.since + (restarts ? kFirmwareTime : watch.policy.boot_grace);
 }
 
-// Returns Health::none for a check that has never passed and is not required.
+enum class BootPhase : std::uint8_t { looping, in_grace, late };
+
+// Linux writes its dirty pages within 30 seconds, so a guest at work is never idle for a minute.
+bool has_idle_disks(const GuestWatch& watch) {
+  const Duration needed = std::clamp(watch.policy.boot_grace, Duration(10000), Duration(60000));
+  return watch.disks.requests && watch.disks.last - watch.disks.first >= needed;
+}
+
+bool is_expected(const GuestWatch& watch, const Check& check) {
+  if (check.required) return true;
+  if (check.probe == nullptr) return watch.proven.agent;
+  return watch.proven.probes.contains(probe_digest(watch.policy, *check.probe));
+}
+
+Health failure_level(const Check& check, const CheckState& state) {
+  return state.failures >= check.failure_threshold ? Health::unhealthy : Health::suspect;
+}
+
+// For a check that has not passed since the guest booted. Returns Health::none if it is not
+// expected either.
+HealthStatus evaluate_missing(const GuestWatch& watch, const Check& check, const CheckState& state,
+                              BootPhase phase) {
+  if (phase != BootPhase::late) {
+    if (phase == BootPhase::looping && is_expected(watch, check)) {
+      return {Health::unhealthy, notice::check_reboot_loop(check.label())};
+    }
+    return {Health::booting, notice::check_not_yet_passed(check.label())};
+  }
+  if (state.lacks_agent) {
+    return {Health::unknown, notice::check_not_run(check.label(), state.detail)};
+  }
+  if (!is_expected(watch, check)) {
+    return {Health::none, notice::check_never_passed(check.label(), "")};
+  }
+  // The failures of an agent begin again with each sign of network activity.
+  const bool is_stuck = state.failures >= check.failure_threshold && has_idle_disks(watch);
+  return {is_stuck && !watch.restarts_exhausted ? Health::unhealthy : Health::booting,
+          notice::check_never_passed(check.label(), state.detail)};
+}
+
 HealthStatus evaluate_check(const GuestWatch& watch, const Check& check, const CheckState& state,
-                            bool booting) {
+                            BootPhase phase) {
   if (state.last == CheckOutcome::unknown) {
     return {Health::unknown, notice::check_not_run(check.label(), state.detail)};
   }
-  const Health failing =
-      state.failures >= check.failure_threshold ? Health::unhealthy : Health::suspect;
-  if (!state.has_passed) {
-    if (booting) return {Health::booting, notice::check_not_yet_passed(check.label())};
-    if (!check.required) return {Health::none, notice::check_never_passed(check.label(), "")};
-    if (is_in_reboot_loop(watch)) {
-      return {Health::unhealthy, notice::check_reboot_loop(check.label())};
-    }
-    return {failing, notice::check_never_passed(check.label(), state.detail)};
-  }
+  if (!state.has_passed) return evaluate_missing(watch, check, state, phase);
   if (!state.last) return provisional_status(watch.inherited);
   if (state.last == CheckOutcome::busy) return {Health::degraded, notice::guest_agent_busy()};
   if (state.failures == 0) return {Health::healthy, std::nullopt};
-  return {failing, failure_notice(check, state)};
+  return {failure_level(check, state), failure_notice(check, state)};
 }
 
 // The status of a guest is that of its check with the highest severity.
@@ -76,6 +116,8 @@ int severity(Health health) {
     case Health::none:
     case Health::unchecked:
     case Health::agent_silent:
+    case Health::boot_overdue:
+    case Health::unproven:
       return 0;
     case Health::healthy:
       return 1;
@@ -128,11 +170,19 @@ std::optional<HealthPolicy> default_policy(const HealthPolicy& declared) {
   return policy;
 }
 
+Duration tolerated_silence(const HealthPolicy& declared) {
+  return std::max(declared.default_alarm_after, declared.boot_grace);
+}
+
 GuestDetails guest_details(const GuestWatch& watch, Generation generation) {
   GuestDetails details;
   for (const auto& [name, state] : watch.checks) {
     if (state.last) details.checks[name] = {check_status(state), state.detail};
-    if (watch.is_default) details.default_health = default_health(watch, state);
+    if (watch.is_default) {
+      details.default_health = default_health(watch, state);
+    } else if (state.has_passed && state.agent_silent > tolerated_silence(watch.policy)) {
+      details.default_health = Health::agent_silent;
+    }
   }
   if (details.checks.empty()) return {};
   details.generation = generation;
@@ -150,18 +200,25 @@ bool is_same_check(const std::string& name, const HealthPolicy& one, const Healt
   };
   const auto here = find(one);
   const auto there = find(other);
-  return here != one.probes.end() && there != other.probes.end() && *here == *there &&
-         one.address == other.address;
+  return here != one.probes.end() && there != other.probes.end() &&
+         probe_digest(one, *here) == probe_digest(other, *there);
 }
 
 void record_check(GuestWatch& watch, const GuestChecked& result) {
   const auto checks = checks_of(watch.policy);
-  const bool known = std::any_of(checks.begin(), checks.end(),
-                                 [&](const Check& check) { return check.name == result.check; });
-  if (!known) return;
+  const auto check = std::ranges::find(checks, result.check, &Check::name);
+  if (check == checks.end()) return;
   CheckState& state = watch.checks[result.check];
   if (state.last == CheckOutcome::unknown) state.detail.clear();
   state.last = result.outcome;
+  state.lacks_agent = result.lacks_agent;
+  const bool fails = result.outcome == CheckOutcome::failed || result.outcome == CheckOutcome::busy;
+  if (!fails || (check->probe != nullptr && !result.lacks_agent)) {
+    state.agent_silent = {};
+  } else {
+    state.agent_silent +=
+        check->probe ? check->probe->interval : watch.policy.guest_agent->interval;
+  }
   switch (result.outcome) {
     case CheckOutcome::passed:
       state.was_busy = false;
@@ -171,7 +228,9 @@ void record_check(GuestWatch& watch, const GuestChecked& result) {
       break;
     case CheckOutcome::busy:
       state.was_busy = true;
-      state.failures = state.has_passed && !watch.is_default ? 0 : state.failures + 1;
+      if (!state.has_passed) state.detail = result.detail;
+      state.failures =
+          watch.is_default || (check->required && !state.has_passed) ? state.failures + 1 : 0;
       break;
     case CheckOutcome::failed:
       state.detail = result.detail;
@@ -184,9 +243,23 @@ void record_check(GuestWatch& watch, const GuestChecked& result) {
   }
 }
 
+void record_disks(GuestWatch& watch, const GuestDisksSampled& sample, Instant now) {
+  DiskActivity& disks = watch.disks;
+  if (std::exchange(disks.requests, sample.requests) != sample.requests) disks.first = now;
+  disks.last = now;
+}
+
 void record_reboot(GuestWatch& watch, Instant now) {
-  watch.silent_boots = passed_checks(watch).empty() ? watch.silent_boots + 1 : 0;
-  if (!is_in_reboot_loop(watch)) watch.since = now;
+  constexpr Duration kSameReboot{1000};  // one reboot causes several events
+  const Duration uptime = now - watch.since;
+  if (!passed_checks(watch).empty() || uptime >= watch.policy.boot_grace) {
+    watch.silent_boots = 0;
+    watch.since = now;
+  } else if (uptime >= kSameReboot) {
+    if (watch.silent_boots++ == 0) watch.silent_since = watch.since;
+    watch.since = now;
+  }
+  watch.disks = {};
   watch.rebooted = true;
   watch.checks.clear();
   watch.addresses.reset();
@@ -212,9 +285,31 @@ std::set<std::string> passed_checks(const GuestWatch& watch) {
   return names;
 }
 
+GuestProof current_proof(const GuestWatch& watch) {
+  GuestProof proof;
+  for (const Check& check : checks_of(watch.policy)) {
+    const auto found = watch.checks.find(check.name);
+    if (found == watch.checks.end() || found->second.last != CheckOutcome::passed) continue;
+    if (check.probe == nullptr) {
+      proof.agent = true;
+    } else {
+      proof.probes.insert(probe_digest(watch.policy, *check.probe));
+    }
+  }
+  return proof;
+}
+
+Notice check_label(const std::string& name) {
+  return name == kAgentCheck ? notice::check_guest_agent() : notice::check_probe(name);
+}
+
 HealthEvaluation evaluate_health(const GuestWatch& watch, Instant now) {
   const Instant grace_end = watch.since + watch.policy.boot_grace;
-  const bool booting = now < grace_end;
+  const auto loop_end = reboot_loop_end(watch);
+  const bool loops = loop_end && now < *loop_end;
+  const BootPhase phase = loops             ? BootPhase::looping
+                          : now < grace_end ? BootPhase::in_grace
+                                            : BootPhase::late;
   HealthEvaluation evaluation;
   HealthStatus& worst = evaluation.status;
   std::optional<Notice> never_passed;
@@ -222,8 +317,9 @@ HealthEvaluation evaluate_health(const GuestWatch& watch, Instant now) {
   for (const Check& check : checks_of(watch.policy)) {
     const auto found = watch.checks.find(check.name);
     const CheckState& state = found == watch.checks.end() ? no_results : found->second;
-    if (!state.has_passed && booting) evaluation.next = grace_end;
-    HealthStatus status = evaluate_check(watch, check, state, booting);
+    if (!state.has_passed && phase != BootPhase::late)
+      evaluation.next = loops ? *loop_end : grace_end;
+    HealthStatus status = evaluate_check(watch, check, state, phase);
     if (status.health == Health::none) {
       never_passed = std::move(status.reason);
     } else if (severity(status.health) > severity(worst.health)) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
@@ -45,6 +46,18 @@ void HealthMonitor::on(StepContext&, const GuestChecked& event) {
   due_.add(event.vm);
 }
 
+void HealthMonitor::on(StepContext& context, const GuestDisksSampled& event) {
+  const auto found = watches_.find(event.vm);
+  if (found == watches_.end() || found->second.number != event.watch) return;
+  record_disks(found->second, event, context.now());
+  due_.add(event.vm);
+}
+
+void HealthMonitor::on(StepContext&, const DiagnosticsSaved& event) {
+  reporter_.on(event);
+  due_.add(event.vm);
+}
+
 void HealthMonitor::on(StepContext&, const GuestAddressesChanged& event) {
   const auto found = watches_.find(event.vm);
   if (found == watches_.end() || found->second.number != event.watch) return;
@@ -70,7 +83,10 @@ void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   // The health status shows the reboot of a guest only if a check has passed since the last one.
   const bool is_shown = find_watch(event.vm) != nullptr && !passed_checks(found->second).empty();
   if (is_new_reboot(context, event.vm) && !is_shown) context.propose(event);
-  if (found == watches_.end()) return;
+  if (found == watches_.end()) {
+    if (domains_.find(event.vm) != nullptr) unwatched_reboots_.insert(event.vm);
+    return;
+  }
   GuestWatch& watch = found->second;
   watch.number = next_watch_++;  // discards the results of checks that began before the reboot
   record_reboot(watch, context.now());
@@ -114,6 +130,7 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
   while (!timers_.empty() && timers_.begin()->first <= context.now()) {
     due_.add(timers_.extract(timers_.begin()).value().second);
   }
+  reporter_.take_due(context, due_);
   const VmScope own = due_.take();
   VmScope scope = changed;
   scope.add(own);
@@ -127,11 +144,15 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
   bool began = false;
   scope.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
     const ReplicaIndex::Vm row = ReplicaIndex::row(id, vm, context.self_boot());
+    if (row.held == nullptr) unwatched_reboots_.erase(id);
     began = update_watch(context, row, has_begun) || began;
-    if (const auto watch = watches_.find(id); watch != watches_.end()) {
-      if (!watch->second.is_default) evaluate(context, id, watch->second);
-      share_details(context, row, watch->second);
+    const auto found = watches_.find(id);
+    GuestWatch* watch = found == watches_.end() ? nullptr : &found->second;
+    if (watch != nullptr) {
+      if (!watch->is_default) evaluate(context, id, *watch);
+      share_details(context, row, *watch);
     }
+    if (reporter_.update(context, row, watch)) due_.add(id);
     if (hangs_.update(context, row, vm.operation && has_begun(vm.operation->id))) due_.add(id);
     resume_if_paused(context, row);
   });
@@ -142,6 +163,7 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
     }
   }
   if (!timers_.empty()) context.wake_at(timers_.begin()->first);
+  reporter_.finish(context, scope);
   exchange_.reconcile(context);
   return own;
 }
@@ -218,7 +240,10 @@ bool HealthMonitor::update_watch(StepContext& context, const ReplicaIndex::Vm& v
   if (vm.state->operation) due_.add(vm.id);  // the watch ends when this node begins the stop
   const auto found = watches_.find(vm.id);
   const GuestWatch* watch = found == watches_.end() ? nullptr : &found->second;
-  if (watch != nullptr && watch->policy == *policy && watch->is_default == is_default) return false;
+  if (watch != nullptr && watch->policy == *policy && watch->is_default == is_default &&
+      watch->resets == vm.state->guest.resets) {
+    return false;
+  }
   // A copy, because the watch is overwritten.
   begin_watch(context, vm, *policy, HealthPolicy(watch != nullptr ? watch->policy : *policy),
               is_default);
@@ -256,9 +281,13 @@ void HealthMonitor::begin_watch(StepContext& context, const ReplicaIndex::Vm& vm
   watch.policy = policy;
   watch.is_default = is_default;
   watch.since = context.now();
+  watch.resets = vm.state->guest.resets;
+  const bool rebooted = unwatched_reboots_.erase(vm.id) != 0;
+  watch.rebooted = rebooted || (is_default && vm.state->guest.rebooted);
   watch.status = watch.inherited = HealthStatus{vm.held->health, vm.held->health_reason};
   for (const std::string& name : vm.held->passed_checks) {
-    if (is_same_check(name, before, watch.policy)) watch.checks[name].has_passed = true;
+    if (!rebooted && is_same_check(name, before, watch.policy))
+      watch.checks[name].has_passed = true;
   }
   context.emit(WatchGuest{vm.id, watch.name, watch.number, watch.policy});
 }
@@ -283,12 +312,14 @@ void HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& w
   if (vm_storage().held_io(state, state.vms.at(id), context.self().node)) {
     discard_failures(watch, id);
   }
+  watch.proven = state.vms.at(id).guest.proven;
+  watch.restarts_exhausted = has_exhausted_restarts(state, state.vms.at(id));
   HealthEvaluation evaluation = evaluate_health(watch, context.now());
   timers_.erase({watch.next_evaluation, id});
   if (evaluation.next) timers_.emplace(watch.next_evaluation = *evaluation.next, id);
   HealthStatus& status = evaluation.status;
   if (const auto reboot = reboot_reasons_.find(id); reboot != reboot_reasons_.end()) {
-    if (status.health != Health::booting) {
+    if (status.health != Health::booting || status.reason == notice::check_never_passed) {
       reboot_reasons_.erase(reboot);
     } else if (reboot->second.empty()) {
       status.reason.reset();

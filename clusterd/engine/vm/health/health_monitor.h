@@ -1,9 +1,10 @@
 // HealthMonitor watches the guests that run on this node. It starts and stops their checks, derives
 // their health, runs the policy's `repair` command before the cluster restarts a guest, and resumes
-// guests that an I/O error has paused (docs/decisions/0014).
+// guests that an I/O error has paused (docs/design/health.md#guest-checks).
 //
 // A guest without declared checks gets the default check once its agent has responded. Its results
-// go only to GuestExchange, so no decision can depend on them (docs/decisions/0112).
+// go only to GuestExchange, so no decision can depend on them
+// (docs/design/health.md#unlogged-results).
 #pragma once
 
 #include <cstdint>
@@ -18,6 +19,7 @@
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/health/guest_exchange.h"
 #include "clusterd/engine/vm/health/guest_health.h"
+#include "clusterd/engine/vm/health/guest_reporter.h"
 #include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 
@@ -34,6 +36,8 @@ class HealthMonitor {
   void on(StepContext& context, const GuestRepaired& event);
   void on(StepContext& context, const GuestRebooted& event);
   void on(StepContext& context, const GuestResumed& event);
+  void on(StepContext& context, const GuestDisksSampled& event);
+  void on(StepContext& context, const DiagnosticsSaved& event);
   void on(StepContext& context, const GuestAddressesChanged& event);
   void on(StepContext& context, NodeId sender, const Message& message, const ShareGuests& body) {
     exchange_.on(context, sender, message, body);
@@ -64,7 +68,8 @@ class HealthMonitor {
   [[nodiscard]] DiagnosticsRequest diagnostics(const ClusterState& state, const VmId& id) const;
 
   CLUSTERD_FIELDS(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_,
-                  s.logged_reboots_, s.paused_, s.due_, s.exchange_, s.hangs_);
+                  s.logged_reboots_, s.paused_, s.due_, s.exchange_, s.hangs_, s.reporter_,
+                  s.unwatched_reboots_);
 
  private:
   // A guest that an I/O error has paused. It is resumed with an exponential back-off.
@@ -97,12 +102,14 @@ class HealthMonitor {
   std::set<std::pair<Instant, VmId>> timers_;   // when guests are to be evaluated again
   std::map<VmId, std::string> reboot_reasons_;  // from libvirt; kept while the guest boots
   std::map<VmId, Instant> logged_reboots_;      // the recent ones
+  std::set<VmId> unwatched_reboots_;            // the next watch inherits no results
   std::map<VmId, PausedGuest> paused_;
   // To be examined in the next round: an event concerned them, or they wait for something that is
   // not a change of their own, such as quorum.
   VmScope due_;
   GuestExchange exchange_;
   QemuHangs hangs_;
+  GuestReporter reporter_;
 };
 
 }  // namespace clusterd

@@ -3,11 +3,13 @@
 
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
+#include "clusterd/engine/vm/lifecycle/apply_guest.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
@@ -34,6 +36,7 @@ void close_start(ClusterState& state, const VmOperationResult& body, VmState& vm
                  const VmOperation& operation) {
   const NodeBoot& host = operation.executor;
   if (body.state != DomainState::absent) {
+    record_started_vm(state, body.vm, vm, host.node);
     record_start_success(vm, host.node);
     record_outdated_firmware(state, body.vm, vm, host.node);
     observe_domain_state(state, body.vm, vm, host, body.state);
@@ -95,10 +98,8 @@ void close_stop(ClusterState& state, const VmOperationResult& body, VmState& vm,
                 const VmOperation& operation) {
   const NodeBoot& host = operation.executor;
   const Cause cause = operation.cause;
-  if (!body.diagnostics.empty()) {
-    record(state, EventKind::vm_diagnostics, host.node, body.vm,
-           notice::vm_diagnostics_saved(vm.name, node_name(state, host.node), body.diagnostics));
-  }
+  if (!body.diagnostics.empty())
+    record_diagnostics(state, body.vm, vm, host.node, body.diagnostics);
   if (body.state != DomainState::absent) return close_ineffective_stop(state, body, vm, operation);
   vm.last_host = host;
   keep_change_record(state, vm, VmOpKind::stop, body.changed_blocks);
@@ -106,7 +107,9 @@ void close_stop(ClusterState& state, const VmOperationResult& body, VmState& vm,
   if (vm.restart_requested) vm.next_cause = Cause::restart_command;
   // A stop that an operator has also requested is not a failure.
   const bool unrequested = !vm.restart_requested && should_run(vm);
+  if (!unrequested || cause == Cause::preempted) vm.guest.boot.reset();
   if (cause == Cause::unhealthy && unrequested) {
+    if (vm.guest.boot) ++vm.guest.boot->restarts;
     const auto policy = resolved(state, vm);
     const bool relocate = policy && policy->health.on_unhealthy == OnUnhealthy::relocate;
     HistoryEvent& event = count_failure(state, body.vm, vm, host.node,

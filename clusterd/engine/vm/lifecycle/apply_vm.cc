@@ -146,6 +146,11 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   if (first_attempt) record_start_after_timeout(state, body.vm, vm);
   vm.generation = vm.generation.next();
   vm.holders[body.on] = ObservedState{};
+  vm.guest.rebooted = false;
+  // Only a restart after a failure of the VM itself continues a boot that has not succeeded.
+  const bool has_failed = body.cause == Cause::restart_in_place ||
+                          body.cause == Cause::relocation || vm.failures.given_up;
+  if (!has_failed) vm.guest.boot.reset();
   vm.awaiting.clear();                      // from now on, `holders` is complete
   vm.readiness.storage.recorder.boot = {};  // the node records the storage of the new run (R33)
   const VmDeclaration& declaration = *vm_declaration(state, vm);
@@ -174,7 +179,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
     if (!recovery->planned) recovery->planned = state.time;
     recovery->to = body.on.node;
   }
-  // The new holder must be known even after all other nodes crash (docs/decisions/0005).
+  // The new holder must be known even after all other nodes crash (R11).
   demand_durable(state);
   return std::nullopt;
 }

@@ -4,10 +4,12 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/repeated_pause.h"
+#include "clusterd/engine/vm/lifecycle/apply_guest.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -26,6 +28,10 @@ void mark_running(ClusterState& state, VmId id, VmState& vm, const NodeBoot& hos
   vm.last_host = host;
   vm.guest_off = false;
   vm.failures.given_up = false;
+  // The report of a running guest can precede the result of its start.
+  if (vm.operation && vm.operation->kind == VmOpKind::start && vm.operation->executor == host) {
+    record_started_vm(state, id, vm, host.node);
+  }
   record_start_success(vm, host.node);
   vm.next_cause = Cause::desired;
   std::optional<NodeId>& home = vm.migration.home;
@@ -34,7 +40,8 @@ void mark_running(ClusterState& state, VmId id, VmState& vm, const NodeBoot& hos
   if (recovery != nullptr && !recovery->active) recovery->active = state.time;
 }
 
-void record_agent_up(ClusterState& state, VmId id, const VmState& vm, const NodeBoot& host) {
+void record_agent_up(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host) {
+  if (state.feature_level >= kGuestRecordLevel) vm.guest.proven.agent = true;
   record(state, EventKind::guest_agent_up, host.node, id, notice::guest_agent_up(vm.name));
   VmRecovery* recovery = recovery_of(state, id, vm);
   if (recovery != nullptr && !recovery->agent) recovery->agent = state.time;
@@ -104,6 +111,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
   }
   if (current.agent && !before.agent) record_agent_up(state, id, vm, host);
   if (health_changed) record_health_change(state, id, vm, host, before, current);
+  update_pending_boot(state, id, vm);
 }
 
 void observe_domain_state(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,

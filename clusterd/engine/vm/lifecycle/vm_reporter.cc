@@ -12,19 +12,23 @@ namespace {
 
 // A different health reason alone does not justify a report, because it may change with every
 // check. The exception is a guest without a result, for which the reason is the only information.
+// The end of boot_grace may also show only in the reason.
 bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
-  const bool reason_counts = report.health == Health::none || report.health == Health::unknown;
+  const bool reason_counts = report.health == Health::none || report.health == Health::unknown ||
+                             (report.health_reason == notice::check_never_passed) !=
+                                 (logged.health_reason == notice::check_never_passed);
   return report.machine.empty() && report.state == logged.state && report.agent == logged.agent &&
          report.health == logged.health && report.passed_checks == logged.passed_checks &&
          is_migrating_out(report, logged.migrating_out) == logged.migrating_out &&
          (!reason_counts || report.health_reason == logged.health_reason);
 }
 
-// The log omits the version of QEMU below feature level 3.
+// The log omits the version of QEMU below feature level 3, and the margin below level 4.
 bool is_logged(const HostFacts& facts, const HostFacts& logged, std::uint32_t level) {
-  if (level >= 3 || facts.qemu_version == logged.qemu_version) return facts == logged;
+  if (level >= 4) return facts == logged;
   HostFacts known = facts;
-  known.qemu_version = logged.qemu_version;
+  known.margin = logged.margin;
+  if (level < 3) known.qemu_version = logged.qemu_version;
   return known == logged;
 }
 

@@ -176,7 +176,7 @@ TEST_CASE("probes: exec recovers after the agent has lost the command") {
   CHECK(eventually([&] { return bench.sink.checked(vm(1)).back().outcome == kPassed; }));
 }
 
-TEST_CASE("probes: exec fails if the agent is unresponsive or rejects it, and not otherwise") {
+TEST_CASE("probes: exec fails if the agent is unresponsive, and is unknown if it is rejected") {
   Bench bench;
   bench.agent.on_command = [](VmId of, const nlohmann::json&) -> libvirt::AgentReply<std::string> {
     if (of == vm(1)) return unresponsive();
@@ -187,7 +187,8 @@ TEST_CASE("probes: exec fails if the agent is unresponsive or rejects it, and no
   bench.start();
   for (unsigned i = 1; i <= 4; ++i) bench.prober->watch(watch_request(vm(i), 1, {exec_probe()}));
   CHECK(bench.sink.first(vm(1)).outcome == kFailed);
-  CHECK(bench.sink.first(vm(2)).outcome == kFailed);
+  CHECK(bench.sink.first(vm(1)).lacks_agent);
+  CHECK(bench.sink.first(vm(2)).outcome == CheckOutcome::unknown);
   CHECK(contains(bench.sink.first(vm(2)).detail, "has been disabled"));
   REQUIRE(eventually([&] { return bench.counts().inconclusive >= 10; }));
   CHECK(bench.sink.checked(vm(3)).empty());
@@ -262,8 +263,23 @@ TEST_CASE("probes: a script fails on any other exit, with the end of its output"
   CHECK(bench.sink.first(vm(1)).detail == "exit code 7: 1234 / no ?db");
   CHECK(bench.sink.first(vm(2)).outcome == kFailed);
   CHECK(contains(bench.sink.first(vm(2)).detail, "killed by signal 9"));
-  CHECK(bench.sink.first(vm(3)).outcome == kFailed);
+  CHECK(bench.sink.first(vm(3)).outcome == CheckOutcome::unknown);
   CHECK(contains(bench.sink.first(vm(3)).detail, "not started: /nowhere/check"));
+  bench.prober->watch(watch_request(vm(4), 1, {script_probe("/nowhere/pg_isready")}));
+  CHECK(bench.sink.first(vm(4)).outcome == CheckOutcome::unknown);
+}
+
+TEST_CASE("probes: the reads and writes of a guest are sampled while a check has not passed") {
+  std::atomic<std::uint64_t> requests{0};
+  Bench bench;
+  bench.sink.on_post = [&](const ProberEvent& event) {
+    const auto* sample = std::get_if<GuestDisksSampled>(&event);
+    if (sample != nullptr) requests = sample->requests.value_or(0);
+  };
+  bench.agent.on_output = [](VmId) { return libvirt::GuestIoCounters{3, 100, 40}; };
+  bench.start();
+  bench.prober->watch(watch_request(vm(1), 1, {script_probe("exit 1")}));
+  CHECK(eventually([&] { return requests == 43; }));
 }
 
 TEST_CASE("probes: the output of a script does not repeat its arguments") {

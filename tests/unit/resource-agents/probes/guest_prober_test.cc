@@ -119,6 +119,7 @@ TEST_CASE("probes: a timeout during a stall of the prober is not reported, and i
   std::atomic<bool> stalled{false};
   std::atomic<int> attempts_at_first_failure{0};
   bench.sink.on_post = [&](const ProberEvent& event) {
+    if (!std::holds_alternative<GuestChecked>(event)) return;
     const auto& checked = std::get<GuestChecked>(event);
     if (checked.vm == vm(1) && !stalled.exchange(true)) std::this_thread::sleep_for(2s);
     if (checked.vm == vm(2) && attempts_at_first_failure == 0) {

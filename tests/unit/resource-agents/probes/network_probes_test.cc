@@ -277,7 +277,9 @@ TEST_CASE("probes: a network check fails if the guest has no known address") {
   }
   CHECK(bench.sink.first(vm(1)).outcome == kFailed);
   CHECK(contains(bench.sink.first(vm(1)).detail, "no address"));
+  CHECK(bench.sink.first(vm(1)).lacks_agent);
   CHECK(bench.sink.first(vm(2)).outcome == kFailed);
+  CHECK(bench.sink.first(vm(2)).lacks_agent);
   CHECK(contains(bench.sink.first(vm(2)).detail, "no address"));
   REQUIRE(eventually([&] { return bench.counts().inconclusive >= 3; }));
   CHECK(bench.sink.checked(vm(3)).empty());
@@ -302,12 +304,12 @@ TEST_CASE("probes: failures are not reported while the guest's file systems are 
   CHECK(eventually([&] { return bench.sink.checked(vm(1)).size() > result; }));
 }
 
-TEST_CASE("probes: a host name that this node cannot resolve is inconclusive") {
+TEST_CASE("probes: a host name that this node cannot resolve is unknown") {
   Bench bench;
   bench.start();
   bench.prober->watch(watch_request(vm(1), 1, {probe(ProbeKind::tcp, 80)}, "nowhere.invalid"));
   REQUIRE(eventually([&] { return bench.counts().inconclusive >= 2; }, 60s));
-  CHECK(bench.sink.checked(vm(1)).empty());
+  CHECK(bench.sink.first(vm(1)).outcome == CheckOutcome::unknown);
 }
 
 }  // namespace network_probes_test

@@ -1,5 +1,6 @@
 #include "clusterd/engine/vm/health/guest_health.h"
 
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/health.h"
 #include "tests/support/catch.h"
@@ -37,6 +38,15 @@ struct Guest {
   }
   Health health() { return evaluate_health(watch, now).status.health; }
   std::optional<Notice> reason() { return evaluate_health(watch, now).status.reason; }
+  // Lets time pass, and samples the disks afterwards.
+  void disks_show(std::optional<std::uint64_t> requests, Duration after) {
+    now += after;
+    record_disks(watch, {VmId{}, 1, requests}, now);
+  }
+  void idle_for_a_minute() {
+    disks_show(5, Duration(0));
+    disks_show(5, Duration(60000));
+  }
   void up() {
     returns(kAgentCheck, CheckOutcome::passed);
     returns("web", CheckOutcome::passed);
@@ -70,10 +80,66 @@ TEST_CASE("health: a check that has never passed is ignored unless it is require
   CHECK(guest.health() == Health::healthy);
   CHECK(guest.reason() == notice::check_never_passed(kWebProbe, ""));
   guest.watch.policy.probes[0].required = true;
+  guest.idle_for_a_minute();
   CHECK(guest.health() == Health::unhealthy);
   CHECK(guest.reason() == notice::check_never_passed(kWebProbe, "no"));
-  guest.now -= Duration(1);
+  guest.now = kStart + Duration(59999);
   CHECK(guest.health() == Health::booting);
+}
+
+TEST_CASE("health: a guest without a proven check is unhealthy only while its disks are idle") {
+  Guest guest;
+  guest.watch.proven.probes = {probe_digest(guest.watch.policy, guest.watch.policy.probes[0])};
+  guest.returns(kAgentCheck, CheckOutcome::passed);
+  guest.returns("web", CheckOutcome::failed, 2);
+  guest.disks_show(1, Duration(60000));
+  guest.disks_show(1, Duration(59999));
+  CHECK(guest.health() == Health::booting);
+  guest.disks_show(1, Duration(1));
+  REQUIRE(guest.health() == Health::unhealthy);
+  SECTION("a request ends that") {
+    guest.disks_show(2, Duration(1));
+    CHECK(guest.health() == Health::booting);
+  }
+  SECTION("counters that cannot be read are not idle") {
+    guest.disks_show(std::nullopt, Duration(1));
+    guest.disks_show(std::nullopt, Duration(600000));
+    CHECK(guest.health() == Health::booting);
+  }
+  SECTION("it keeps running after its last restart") {
+    guest.watch.restarts_exhausted = true;
+    CHECK(guest.health() == Health::booting);
+  }
+  SECTION("a probe that lacks the agent was not run") {
+    record_check(guest.watch, {VmId{}, 1, "web", CheckOutcome::failed, "no address", true});
+    CHECK(guest.health() == Health::unknown);
+  }
+  SECTION("the proof survives a change of the timing, but not one of the target") {
+    guest.watch.policy.probes[0].interval *= 2;
+    CHECK(guest.health() == Health::unhealthy);
+    guest.watch.policy.probes[0].port = 8080;
+    CHECK(guest.reason() == notice::check_never_passed(kWebProbe, ""));
+    CHECK(guest.health() != Health::unhealthy);
+  }
+}
+
+TEST_CASE("health: a guest without its proven agent is not restarted while it uses the network") {
+  Guest guest;
+  guest.watch.proven.agent = true;
+  guest.returns(kAgentCheck, CheckOutcome::busy, 10);
+  guest.idle_for_a_minute();
+  CHECK(guest.health() == Health::booting);
+  guest.returns(kAgentCheck, CheckOutcome::failed, 3);
+  CHECK(guest.health() == Health::unhealthy);
+}
+
+TEST_CASE("health: only a success in this watch is a proof") {
+  Guest guest;
+  guest.watch.checks["web"].has_passed = true;
+  guest.returns(kAgentCheck, CheckOutcome::passed);
+  CHECK(current_proof(guest.watch) == GuestProof{true, {}});
+  guest.returns("web", CheckOutcome::passed);
+  CHECK(current_proof(guest.watch).probes.size() == 1);
 }
 
 TEST_CASE("health: a guest is unhealthy exactly when a check reaches its failure threshold") {
@@ -109,13 +175,14 @@ TEST_CASE("health: a guest that does I/O while its agent is unresponsive is only
   CHECK(guest.health() == Health::unhealthy);
 }
 
-TEST_CASE("health: I/O does not make up for a required agent that has never responded") {
+TEST_CASE(
+    "health: network activity does not make up for a required agent that has never responded") {
   Guest guest;
   guest.watch.policy.guest_agent->required = true;
   guest.returns("web", CheckOutcome::passed);
   guest.returns(kAgentCheck, CheckOutcome::busy, 10);
   CHECK(guest.health() == Health::booting);
-  guest.now = kStart + Duration(60000);
+  guest.idle_for_a_minute();
   CHECK(guest.health() == Health::unhealthy);
 }
 
@@ -143,7 +210,8 @@ TEST_CASE("health: a required check that has not run yet does not make a guest u
   guest.watch.policy.boot_grace = Duration(0);
   guest.watch.policy.probes[0].required = true;
   guest.returns(kAgentCheck, CheckOutcome::passed);
-  CHECK(guest.health() == Health::suspect);
+  guest.idle_for_a_minute();
+  CHECK(guest.health() == Health::booting);
   guest.returns("web", CheckOutcome::failed, 2);
   CHECK(guest.health() == Health::unhealthy);
 }
@@ -184,20 +252,29 @@ TEST_CASE("health: the result of a check that is not in the policy is ignored") 
 
 TEST_CASE("health: a guest in a reboot loop does not get a new boot_grace indefinitely") {
   Guest guest;
-  guest.watch.policy.guest_agent->required = true;
-  const auto reboot = [&] {
-    guest.now += Duration(5000);
+  guest.watch.proven.agent = true;
+  const auto reboot = [&](Duration after = Duration(5000)) {
+    guest.now += after;
     record_reboot(guest.watch, guest.now);
   };
-  for (int boots = 0; boots < 3; ++boots) reboot();
-  CHECK(guest.watch.since == guest.now);
-  const Instant last = guest.now;
   for (int boots = 0; boots < 11; ++boots) reboot();
-  CHECK(guest.watch.since == last);
   CHECK(guest.health() == Health::booting);
+  SECTION("a long boot after several short ones is not interrupted") {
+    guest.now += Duration(59000);
+    CHECK(guest.health() == Health::booting);
+    reboot(Duration(2000));
+    CHECK(guest.health() == Health::booting);
+    return;
+  }
   reboot();
   CHECK(guest.health() == Health::unhealthy);
   CHECK(guest.reason() == notice::check_reboot_loop(kAgent));
+  SECTION("a restart that is delayed waits for the next reboot") {
+    guest.now = evaluate_health(guest.watch, guest.now).next.value();
+    CHECK(guest.health() == Health::booting);
+    reboot();
+    CHECK(guest.health() == Health::unhealthy);
+  }
   SECTION("a successful boot ends the loop") {
     guest.up();
     CHECK(guest.health() == Health::healthy);
