@@ -24,6 +24,7 @@ constexpr Duration kSupervisionInterval{100};
 constexpr Duration kMoverExitTimeout{1500};  // a stop or a migration waits for this (D7)
 constexpr Duration kLibvirtConnectTimeout{3000};
 constexpr Duration kUnrecordedDiskPause{500};
+constexpr int kReleaseTries = 20;
 
 // A step returns the job's result if the job ends with it.
 using EarlyEnd = std::optional<BackupResult>;
@@ -69,7 +70,9 @@ class BackupRun {
                                  : result_.quiesced ? "quiesced"
                                                     : mover::kCrashConsistent;
     if (EarlyEnd end = store()) return *end;
-    if (!capture_) return seal().value_or(result_);
+    if (EarlyEnd end = capture_ ? release_guest() : await_permission()) return *end;
+    if (EarlyEnd end = seal()) return *end;
+    if (!capture_) return result_;
     // Without the confirmation the older bitmaps stay, which are just as correct.
     if (const Status kept = capture_->confirm(); !kept) context_.log(kept.error().message);
     return result_;
@@ -125,7 +128,7 @@ class BackupRun {
     request_.point.order = job_.time.ms;
     request_.point.cluster = job_.cluster.str();
     request_.files[mover::kDeclarationFile] = config::write_vm_declaration(job_.vm.declarations);
-    request_.seal = job_.active;
+    request_.seal = false;
     request_.comparison = job_.comparison;
     return ok_status();
   }
@@ -264,8 +267,8 @@ class BackupRun {
       if (abandoned->error == BackupError::scratch_full) {
         (void)block::end_capture(context_.session, context_.directory);
       }
-      reply = process.wait(kMoverExitTimeout);
-      if (!reply || !std::holds_alternative<mover::BackedUp>(*reply)) return abandoned;
+      (void)process.wait(kMoverExitTimeout);
+      return abandoned;
     }
     const auto outcome = mover::expect<mover::BackedUp>(*reply);
     if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
@@ -281,7 +284,8 @@ class BackupRun {
   }
 
   void record(const mover::BackedUp& stored) {
-    request_.point = stored.point;
+    seal_ = {stored.point, stored.stamp, job_.active};
+    result_.read_back = ReadBack{stored.new_bytes, stored.data_bytes};
     result_.bytes_read = stored.point.bytes_read;
     result_.bytes_written = stored.point.bytes_added;
     result_.disks = stored.point.disks;
@@ -295,16 +299,36 @@ class BackupRun {
     }
   }
 
-  EarlyEnd seal() {
+  // The guest must not pay for its capture while the point is read back.
+  EarlyEnd release_guest() {
+    Status released = block::release_capture(context_.session, context_.directory);
+    for (int tries = 1; !released && tries < kReleaseTries; ++tries) {
+      if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
+      std::this_thread::sleep_for(kSupervisionInterval);
+      released = block::release_capture(context_.session, context_.directory);
+    }
+    // The stored data is sound in any case, and the caller ends the capture.
+    if (!released) context_.log(released.error().message);
+    return std::nullopt;
+  }
+
+  EarlyEnd await_permission() {
     images_ = {};
     hooks_.post(DisksRead{job_.job});
     while (!hooks_.may_seal()) {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
       std::this_thread::sleep_for(kSupervisionInterval / 10);
     }
-    const auto sealed =
-        mover::run_mover(mover::repository_of(job_.repository), mover::Seal{request_.point},
-                         mover_options(context_), context_.cancelled);
+    return std::nullopt;
+  }
+
+  EarlyEnd seal() {
+    mover::MoverOptions options = mover_options(context_);
+    options.on_progress = [this](const mover::Progress& progress) {
+      context_.progress(result_.bytes_read + progress.done, result_.bytes_read + progress.total);
+    };
+    const auto sealed = mover::run_mover(mover::repository_of(job_.repository), seal_,
+                                         std::move(options), context_.cancelled);
     const auto* failure = std::get_if<mover::Failure>(&sealed);
     return failure != nullptr ? failed_job(*failure) : EarlyEnd();
   }
@@ -323,6 +347,7 @@ class BackupRun {
   std::vector<block::CapturedDisk> sources_;
   mover::MoverOptions options_;
   mover::Backup request_;
+  mover::Seal seal_;
   BackupResult result_;
 };
 

@@ -46,9 +46,7 @@ BackupResult test_only_copy(block::BootTest& test) {
   return result;
 }
 
-}  // namespace
-
-BackupResult run_restore_test(block::JobContext& context, const RunBackupJob& request) {
+BackupResult boot_copy(block::JobContext& context, const RunBackupJob& request) {
   const auto user = block::user_of_copies(context);
   if (!user) return failed_job(BackupError::other, user.error().message);
   auto started = mover::PointServer::start(mover::repository_of(request.repository),
@@ -77,6 +75,25 @@ BackupResult run_restore_test(block::JobContext& context, const RunBackupJob& re
     if (!result.error) result = failed_job(BackupError::other, removed.error().message);
   }
   result.point = server.point().id;
+  return result;
+}
+
+}  // namespace
+
+BackupResult run_restore_test(block::JobContext& context, const RunBackupJob& request) {
+  if (!request.read_for) return boot_copy(context, request);
+  // Successive tests of a large point begin at different places.
+  const mover::ReadData wanted{request.vm.id.str(), request.point, request.read_for->count(),
+                               digest_of(request.job.str()).value};
+  const auto outcome = mover::run_mover(mover::repository_of(request.repository), wanted,
+                                        mover_options(context), context.cancelled);
+  if (const auto* failure = std::get_if<mover::Failure>(&outcome)) return failed_job(*failure);
+  const auto& read = std::get<mover::DataRead>(outcome);
+  RunBackupJob same_point = request;
+  same_point.point = read.point;
+  BackupResult result = request.without_copy ? BackupResult{} : boot_copy(context, same_point);
+  result.point = read.point;
+  result.read_back = ReadBack{read.bytes, read.total};
   return result;
 }
 

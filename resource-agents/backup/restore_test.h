@@ -1,5 +1,5 @@
 // The restore test: boots a copy of a VM from a restore point, and runs the VM's health checks
-// against it (docs/decisions/0050).
+// against it (docs/design/backups.md#isolated-tests).
 #pragma once
 
 #include "clusterd/model/data/backup.h"
@@ -7,9 +7,9 @@
 
 namespace clusterd::backup {
 
-// Runs the test, and removes the copy. The error is test_failed if the copy stops
-// or fails a check. Other errors are not caused by the guest. A result without an error may
-// contain checks that were not run.
+// Reads the point's data if the request asks for that, runs the test, and removes the copy. The
+// error is test_failed if the copy stops or fails a check. Other errors are not caused by the
+// guest. A result without an error may contain checks that were not run.
 [[nodiscard]] BackupResult run_restore_test(block::JobContext& context,
                                             const RunBackupJob& request);
 

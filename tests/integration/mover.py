@@ -243,8 +243,9 @@ def test_holes(binaries, folder):
         ["restic", "--no-cache", "-r", store.location, "-p", store.password_file, "backup",
          "--json", "--quiet", "--host", VM, "--tag", "clusterd-data,point=p2", "."],
         cwd=f"{by_hand}/point", check=True, capture_output=True).stdout.splitlines()[-1]
-    store.require("seal", point={**point, "id": "p2",
-                                 "snapshot": json.loads(summary)["snapshot_id"]})
+    lacking = {**point, "id": "p2", "snapshot": json.loads(summary)["snapshot_id"]}
+    expect_failure(store.run("seal", point=lacking), "repository_damaged")
+    store.require("seal", point=lacking, stamp=1)  # as if it had inherited all segments
     expect_failure(store.restore("p2", other), "repository_damaged")
     expect_failure(store.run("verify", vm=VM, point="p2", targets=["vda"]), "repository_damaged")
     with contextlib.suppress(subprocess.CalledProcessError):
@@ -362,6 +363,53 @@ def test_damage(binaries, folder):
         expect(os.path.exists(snapshots[0]), "the data was forgotten")
     finally:
         run(["umount", "--lazy", store.location])
+
+
+def test_read_back(binaries, folder):
+    """A point is sealed only if its new data is intact in the repository, whatever is cached."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = random_image(folder, 6)
+    store.back_up("p1", [disk])
+
+    def files():
+        return {*glob.glob(store.location + "/data/*/*"), *glob.glob(store.location + "/index/*")}
+
+    def flip_byte(path, share):
+        with open(path, "r+b") as file:
+            offset = int(os.path.getsize(path) * share)
+            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
+
+    def seal(stored):
+        return store.run("seal", point=stored["point"], stamp=stored["stamp"])
+
+    # The index and the packs of folders are also in restic's cache. The largest file has the data.
+    for number, pick in enumerate((lambda new: [path for path in new if "/index/" in path][0],
+                                   lambda new: sorted(new, key=os.path.getsize)[-2],
+                                   lambda new: max(new, key=os.path.getsize))):
+        disk.write(MIB, os.urandom(MIB))
+        before = files()
+        stored = store.try_backup(f"bad{number}", [disk], seal=False)
+        expect((stored["new_bytes"], stored["data_bytes"]) == (2 * MIB, 6 * MIB), stored)
+        damaged = pick(files() - before)
+        flip_byte(damaged, 0.3)
+        expect_failure(seal(stored), "repository_damaged")
+        if number < 2:
+            flip_byte(damaged, 0.3)
+    # restic does not store the same data again until a prune has removed the unsealed snapshots.
+    expect_failure(store.try_backup("again", [disk]), "repository_damaged")
+    expect(store.ids() == ["p1"], "a damaged point was sealed")
+    store.require("prune", keep={VM: {"last": 1}})
+    expect(store.back_up("p2", [disk])["parent"] == "p1", "the parent is not the sound point")
+    expect(read(restored_by_hand(store, "p2", folder), "vda.raw") == disk.content(), "p2 differs")
+
+    # A backup reads no inherited data, which is left to the tests.
+    whole = store.require("read_data", vm=VM)
+    expect((whole["point"], whole["bytes"], whole["total"]) == ("p2", 6 * MIB, 6 * MIB), whole)
+    expect(0 < store.require("read_data", vm=VM, limit_ms=1)["bytes"] < 6 * MIB, "no time limit")
+    damage_data(store)
+    store.back_up("p3", [disk])
+    expect_failure(store.run("read_data", vm=VM, start=3), "repository_damaged")
 
 
 def test_lost_parent(binaries, folder):

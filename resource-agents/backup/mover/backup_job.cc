@@ -13,6 +13,7 @@
 #include "resource-agents/backup/mover/disk_comparison.h"
 #include "resource-agents/backup/mover/jobs.h"
 #include "resource-agents/backup/mover/parent_point.h"
+#include "resource-agents/backup/mover/read_back.h"
 #include "resource-agents/backup/mover/segment_files.h"
 #include "resource-agents/block/nbd/nbd_source.h"
 
@@ -71,7 +72,6 @@ class BackupRun {
     return reply_;
   }
 
-  const Manifest& manifest() const { return manifest_; }
   bool had_parent() const { return !reply_.parent.empty(); }
 
  private:
@@ -187,6 +187,11 @@ class BackupRun {
     reply_.point.snapshot = summary["snapshot_id"].get<std::string>();
     reply_.point.bytes_added = summary["data_added"].get<std::uint64_t>();
     reply_.point.bytes_read = compared + files.bytes_read();
+    for (const ManifestDisk& disk : manifest_.disks) reply_.data_bytes += disk.data_bytes();
+    // An unchanged segment that restic has stored again keeps its old stamp.
+    const bool has_repaired = files.bytes_read() > to_read;
+    reply_.stamp = has_repaired ? kEveryStamp : stamp_;
+    reply_.new_bytes = has_repaired ? reply_.data_bytes : to_read;
     return std::nullopt;
   }
 
@@ -245,15 +250,19 @@ Reply perform(const Restic& restic, const Backup& request) {
   BackedUp& reply = std::get<BackedUp>(stored);
   reply.point.order = order_as_newest(reply.point, catalog);
   if (!request.seal) return reply;
-  const Reply sealed = perform(restic, Seal{reply.point});
-  if (std::holds_alternative<Failure>(sealed)) return sealed;
-  cache_parent(restic.repository(), {reply.point.snapshot, run.manifest()}, reply.point.order);
-  return reply;
+  const Reply sealed = perform(restic, Seal{reply.point, reply.stamp, true});
+  return std::holds_alternative<Failure>(sealed) ? sealed : reply;
 }
 
 Reply perform(const Restic& restic, const Seal& request) {
   if (!is_valid_point(request.point) || !is_safe_name(request.point.snapshot)) {
     return Failure{FailureCode::internal, "invalid point"};
+  }
+  // Without a seal, the data is no parent, no prune counts it, and no restore selects it.
+  auto read = read_back_unsealed(restic, request.point, request.stamp);
+  if (auto* failed = std::get_if<Failure>(&read)) {
+    failed->message = "cannot read the new point back: " + failed->message;
+    return *failed;
   }
   ResticCall call{.arguments = seal_labels(request.point), .input = request.point.snapshot + "\n"};
   // --force avoids the search for a parent snapshot.
@@ -261,6 +270,10 @@ Reply perform(const Restic& restic, const Seal& request) {
                         {"backup", "--quiet", "--force", "--stdin", "--stdin-filename=seal"});
   const auto outcome = restic.run(call);
   if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  if (request.has_bitmaps) {
+    cache_parent(restic.repository(), {request.point.snapshot, std::move(std::get<Manifest>(read))},
+                 request.point.order);
+  }
   return Done{};
 }
 

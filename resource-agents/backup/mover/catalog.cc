@@ -17,7 +17,6 @@ namespace {
 
 constexpr const char* kDataTag = "clusterd-data";
 constexpr const char* kSealTag = "clusterd-seal";
-constexpr std::size_t kShortSnapshotId = 8;  // `restic backup` prints this many digits
 constexpr std::size_t kMaxLabel = 256;
 constexpr std::size_t kMaxListedDisks = 1024;  // as many as a manifest may have
 

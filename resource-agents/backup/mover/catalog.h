@@ -16,6 +16,8 @@
 
 namespace clusterd::mover {
 
+inline constexpr std::size_t kShortSnapshotId = 8;  // `restic backup` prints this many digits
+
 // One of our snapshots. Snapshots that other programs have made are ignored everywhere.
 struct Snapshot {
   std::string id;

@@ -35,6 +35,7 @@ namespace clusterd::mover {
 [[nodiscard]] Reply perform(const Restic& restic, const ReadChanges& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Restore& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Verify& request);
+[[nodiscard]] Reply perform(const Restic& restic, const ReadData& request);
 
 // Removes the snapshots with these ids, and then the data that no snapshot uses.
 [[nodiscard]] std::optional<Failure> prune_snapshots(const Restic& restic,

@@ -20,16 +20,18 @@ constexpr Duration kMountPoll{10};
 constexpr std::size_t kMountMessageLimit = 4096;
 constexpr std::uintmax_t kMountedManifestLimit = 512U << 20;
 
-std::string mount_directory() {
-  return std::string(kPrivateDirectory) + "/repository";
+// A restic that was killed leaves its mount behind, so no directory is used twice.
+std::string new_mount_directory() {
+  static unsigned count = 0;
+  return fmt::format("{}/repository{}", kPrivateDirectory, ++count);
 }
 
-std::string snapshot_directory(const Point& point) {
-  return mount_directory() + "/ids/" + point.snapshot;
+std::string snapshot_directory(const std::string& mount, const Point& point) {
+  return mount + "/ids/" + point.snapshot;
 }
 
-Outcome<Manifest> read_mounted_manifest(const Point& point) {
-  const std::string path = snapshot_directory(point) + "/" + kManifestFile;
+Outcome<Manifest> read_mounted_manifest(const std::string& mount, const Point& point) {
+  const std::string path = snapshot_directory(mount, point) + "/" + kManifestFile;
   std::error_code error;
   const std::uintmax_t size = std::filesystem::file_size(path, error);
   if (!error && size <= kMountedManifestLimit) {
@@ -49,37 +51,64 @@ Failure mount_stalled(Duration timeout) {
 
 }  // namespace
 
+void MountedWork::report_bytes(const std::atomic<std::uint64_t>& done, std::uint64_t total) {
+  progress = [&done, total] {
+    const std::uint64_t bytes = done;
+    if (bytes < total) send_progress({bytes, total});
+    return bytes;
+  };
+}
+
+Outcome<MountedPoint> MountedPoint::start(const Restic& restic, std::vector<std::string> options) {
+  const std::string directory = new_mount_directory();
+  ::mkdir(directory.c_str(), 0700);  // restic reports a missing directory
+  options.insert(options.begin(), {"mount", "--no-lock"});
+  options.push_back(directory);
+  auto started = restic.start(options);
+  if (auto* failure = std::get_if<Failure>(&started)) return std::move(*failure);
+  return MountedPoint(restic, directory, std::move(std::get<ChildProcess>(started)));
+}
+
 Outcome<MountedPoint> MountedPoint::open(const Restic& restic, const std::string& vm,
                                          const std::string& selector) {
-  ::mkdir(mount_directory().c_str(), 0700);  // restic reports a missing directory
   // The two runs of restic overlap, because each spends half a second on deriving the key.
-  auto started =
-      restic.start({"mount", "--no-lock", "--path-template", "ids/%I", mount_directory()});
-  if (auto* failure = std::get_if<Failure>(&started)) return std::move(*failure);
-  MountedPoint mounted(restic, std::move(std::get<ChildProcess>(started)));
+  auto started = start(restic, {"--path-template", "ids/%I"});
+  if (std::holds_alternative<Failure>(started)) return started;
+  auto& mounted = std::get<MountedPoint>(started);
   auto catalog = read_catalog(restic);
   if (auto* failure = std::get_if<Failure>(&catalog)) return std::move(*failure);
   auto point = std::get<Catalog>(catalog).select(vm, selector);
   if (auto* failure = std::get_if<Failure>(&point)) return std::move(*failure);
   mounted.points_ = std::move(std::get<Catalog>(catalog).points);
-  PointContent& content = mounted.content_;
-  content.point = std::move(std::get<Point>(point));
-  if (auto failure = mounted.await_mount()) return std::move(*failure);
+  if (auto failure = mounted.load(std::move(std::get<Point>(point)))) return std::move(*failure);
+  return started;
+}
+
+Outcome<MountedPoint> MountedPoint::open_unsealed(const Restic& restic, Point point) {
+  auto started = start(restic, {"--path-template", "ids/%i", "--tag", "point=" + point.id});
+  if (std::holds_alternative<Failure>(started)) return started;
+  point.snapshot.resize(kShortSnapshotId);
+  if (auto failure = std::get<MountedPoint>(started).load(std::move(point))) return *failure;
+  return started;
+}
+
+std::optional<Failure> MountedPoint::load(Point point) {
+  content_.point = std::move(point);
+  if (auto failure = await_mount()) return failure;
   const auto read = [&]() -> std::optional<Failure> {
-    auto manifest = read_mounted_manifest(content.point);
+    auto manifest = read_mounted_manifest(directory_, content_.point);
     if (auto* failure = std::get_if<Failure>(&manifest)) return std::move(*failure);
-    content.manifest = std::move(std::get<Manifest>(manifest));
+    content_.manifest = std::move(std::get<Manifest>(manifest));
     return std::nullopt;
   };
-  if (auto failure = mounted.run({.tasks = {read}})) return std::move(*failure);
-  return mounted;
+  return run({.tasks = {read}});
 }
 
 std::optional<Failure> MountedPoint::await_mount() {
   const Duration timeout(restic_.repository().stall_timeout_ms);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   // The table of mounts is used, because an access to the mount itself can block.
-  const std::string entry = " " + mount_directory() + " ";
+  const std::string entry = " " + directory_ + " ";
   while (std::chrono::steady_clock::now() < deadline) {
     std::ifstream mounts("/proc/self/mountinfo");
     for (std::string line; std::getline(mounts, line);) {
@@ -91,14 +120,14 @@ std::optional<Failure> MountedPoint::await_mount() {
 }
 
 std::string MountedPoint::root() const {
-  return snapshot_directory(content_.point);
+  return snapshot_directory(directory_, content_.point);
 }
 
 std::optional<Manifest> MountedPoint::manifest_of(const std::string& point) const {
   if (point == content_.point.id) return content_.manifest;
   for (const Point& other : points_) {
     if (other.id != point || other.vm != content_.point.vm) continue;
-    auto manifest = read_mounted_manifest(other);
+    auto manifest = read_mounted_manifest(directory_, other);
     if (auto* found = std::get_if<Manifest>(&manifest)) return std::move(*found);
   }
   return std::nullopt;

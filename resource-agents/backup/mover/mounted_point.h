@@ -1,6 +1,7 @@
-// MountedPoint: the files of a sealed restore point, through `restic mount`.
+// MountedPoint: the files of a restore point, through `restic mount`.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <optional>
@@ -21,6 +22,9 @@ struct MountedWork {
     return 0;
   };                                        // polled; a constant value is a stall
   std::function<void()> interrupt = [] {};  // makes the tasks return after a failure
+
+  // Sets `progress` to poll `done`, which must outlive the work, and to send it to the caller.
+  void report_bytes(const std::atomic<std::uint64_t>& done, std::uint64_t total);
 };
 
 class MountedPoint {
@@ -29,6 +33,8 @@ class MountedPoint {
   // point that select_point() finds. `restic` must outlive the result. Call it on the main thread.
   [[nodiscard]] static Outcome<MountedPoint> open(const Restic& restic, const std::string& vm,
                                                   const std::string& selector);
+  // Like open(), for a point whose data a Backup has just stored.
+  [[nodiscard]] static Outcome<MountedPoint> open_unsealed(const Restic& restic, Point point);
 
   [[nodiscard]] const PointContent& content() const { return content_; }
   // Returns the directory that has the manifest and the segments.
@@ -45,12 +51,16 @@ class MountedPoint {
   [[nodiscard]] std::optional<Failure> supervise(Duration timeout);
 
  private:
-  MountedPoint(const Restic& restic, ChildProcess process)
-      : restic_(restic), process_(std::move(process)) {}
+  MountedPoint(const Restic& restic, std::string directory, ChildProcess process)
+      : restic_(restic), directory_(std::move(directory)), process_(std::move(process)) {}
+  [[nodiscard]] static Outcome<MountedPoint> start(const Restic& restic,
+                                                   std::vector<std::string> options);
+  [[nodiscard]] std::optional<Failure> load(Point point);
   [[nodiscard]] std::optional<Failure> await_mount();
   [[nodiscard]] Failure explain(Failure failure) const;
 
   const Restic& restic_;
+  std::string directory_;  // of the mount
   ChildProcess process_;
   std::string messages_;  // the end of restic's output
   std::vector<Point> points_;

@@ -176,6 +176,12 @@ Outcome<Restic> Restic::open(const Repository& repository, const Repository* sou
   return restic;
 }
 
+Restic Restic::with_cache(const std::string& directory) const {
+  Restic copy = *this;
+  copy.flags_.front() = directory.empty() ? "--no-cache" : "--cache-dir=" + directory;
+  return copy;
+}
+
 std::optional<Failure> Restic::add_access(const Repository& repository, std::string& location) {
   location = repository.location;
   // restic has only one environment and one set of options for both repositories of a copy.

@@ -38,6 +38,9 @@ class Restic {
   [[nodiscard]] static Outcome<Restic> open(const Repository& repository,
                                             const Repository* source = nullptr);
 
+  // Returns a copy that uses another cache directory, or none if `directory` is empty.
+  [[nodiscard]] Restic with_cache(const std::string& directory) const;
+
   // Runs restic to its end and returns its standard output. If stale locks are in the way, it
   // removes them and tries again. Fails if restic fails or stalls, or if the job is cancelled.
   [[nodiscard]] Outcome<std::string> run(const ResticCall& call) const;
@@ -64,7 +67,7 @@ class Restic {
 
   Repository repository_;
   std::string secret_location_;
-  std::vector<std::string> flags_;
+  std::vector<std::string> flags_;  // the first one selects the cache
   std::vector<std::string> environment_;
   std::vector<std::string> secrets_;
 };

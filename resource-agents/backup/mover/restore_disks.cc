@@ -310,11 +310,7 @@ Reply perform(const Restic& restic, const Verify& request) {
   }
   std::atomic<std::uint64_t> done{0};
   MountedWork work;
-  work.progress = [&] {
-    const std::uint64_t bytes = done;
-    if (bytes < total) send_progress({bytes, total});
-    return bytes;
-  };
+  work.report_bytes(done, total);
   Verified verified;
   for (const ManifestDisk* disk : disks) {
     std::atomic<std::uint64_t> allocated{0};

@@ -268,7 +268,7 @@ CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)
 CLUSTERD_JSON(SetPassword, old_file, remove_old)
 CLUSTERD_JSON(PasswordSet, other_keys)
-CLUSTERD_JSON(Seal, point)
+CLUSTERD_JSON(Seal, point, stamp, has_bitmaps)
 CLUSTERD_JSON(List, vm)
 CLUSTERD_JSON(Points, points, unreadable)
 CLUSTERD_JSON(ReadPoint, vm, point)
@@ -298,17 +298,19 @@ CLUSTERD_JSON(TargetDisk, target, sockets, compare, changes)
 CLUSTERD_JSON(Restore, vm, point, disks)
 CLUSTERD_JSON(Verify, vm, point, targets)
 CLUSTERD_JSON(Verified, allocated)
+CLUSTERD_JSON(ReadData, vm, point, limit_ms, start)
+CLUSTERD_JSON(DataRead, point, bytes, total)
 CLUSTERD_JSON(Restored, bytes_read, bytes_written)
 
 void to_json(Json& json, const BackedUp& value) {
-  NLOHMANN_JSON_EXPAND(
-      NLOHMANN_JSON_PASTE(CLUSTERD_JSON_TO, point, parent, full_reads, bytes_compared))
+  NLOHMANN_JSON_EXPAND(NLOHMANN_JSON_PASTE(CLUSTERD_JSON_TO, point, parent, full_reads,
+                                           bytes_compared, stamp, new_bytes, data_bytes))
   if (value.difference) json["difference"] = *value.difference;
 }
 
 void from_json(const Json& json, BackedUp& value) {
-  NLOHMANN_JSON_EXPAND(
-      NLOHMANN_JSON_PASTE(CLUSTERD_JSON_FROM, point, parent, full_reads, bytes_compared))
+  NLOHMANN_JSON_EXPAND(NLOHMANN_JSON_PASTE(CLUSTERD_JSON_FROM, point, parent, full_reads,
+                                           bytes_compared, stamp, new_bytes, data_bytes))
   value.difference = difference_from_json(json);
 }
 

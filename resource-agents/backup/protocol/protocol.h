@@ -120,6 +120,9 @@ struct SetPassword {
 
 using block::SourceDisk;
 
+// In the place of a stamp, this selects all segments that have a file.
+inline constexpr Stamp kEveryStamp = -1;
+
 enum class FullRead : std::uint8_t { no_bitmap, no_parent, resized };
 struct BackedUp {
   static constexpr const char* kKind = "backed_up";
@@ -128,6 +131,9 @@ struct BackedUp {
   std::map<std::string, FullRead> full_reads;  // by target
   std::uint64_t bytes_compared = 0;            // a part of Point::bytes_read
   std::optional<DiskDifference> difference{};  // it is repaired in this point
+  Stamp stamp = kEveryStamp;                   // of the segments that this backup has stored
+  std::uint64_t new_bytes = 0;                 // their length
+  std::uint64_t data_bytes = 0;                // the length of all segments that have a file
 };
 struct Backup {
   static constexpr const char* kKind = "backup";
@@ -139,10 +145,13 @@ struct Backup {
   bool seal = true;                          // otherwise the point does not exist before Seal
   ComparisonSchedule comparison{};           // its times are those of Point::order
 };
+// Reads the new data of a point back from the repository, and seals the point if that is intact.
 struct Seal {
   static constexpr const char* kKind = "seal";
   using Reply = Done;
-  Point point;  // from BackedUp
+  Point point;                // from BackedUp
+  Stamp stamp = kEveryStamp;  // likewise
+  bool has_bitmaps = false;   // the disks record their changes since this point
 };
 
 struct Points {
@@ -224,7 +233,8 @@ struct Copy {
   // The latest time in the repository would not do, because it may come from a wrong clock.
   std::string newest;
   // Copies no seal until the data of all points is in `to`, even if that takes several requests.
-  // A ServerPrune of `to` then finds that these points have arrived together (decision 0102).
+  // A ServerPrune of `to` then finds that these points have arrived together
+  // (docs/design/backups.md#retention-on-the-server).
   bool seals_last = false;
   bool reports_snapshots = false;  // sends progress, which counts snapshots instead of bytes
 };
@@ -394,12 +404,29 @@ struct Verify {
   std::vector<std::string> targets;
 };
 
-using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
-                            Unlock, Serve, ReadChanges, Restore, Verify, ProbeAppendOnly,
-                            ServerPrune, Quarantine, CountBlobs, CheckAccess, SetPassword>;
+struct DataRead {
+  static constexpr const char* kKind = "data_read";
+  std::string point;        // its id
+  std::uint64_t bytes = 0;  // that were compared
+  std::uint64_t total = 0;  // the length of all segments that have a file
+};
+// Reads the segments of a point from the repository, and compares them with their digests.
+struct ReadData {
+  static constexpr const char* kKind = "read_data";
+  using Reply = DataRead;
+  std::string vm;  // these two are as in ReadPoint
+  std::string point;
+  std::int64_t limit_ms = 0;  // no further segment is read after this time; 0: no limit
+  std::uint64_t start = 0;    // modulo the number of segments, the first one to read
+};
+
+using Action =
+    std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy, Unlock,
+                 Serve, ReadChanges, Restore, Verify, ProbeAppendOnly, ServerPrune, Quarantine,
+                 CountBlobs, CheckAccess, SetPassword, ReadData>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
                            Copied, Changes, Restored, Verified, Probed, ServerPruned, Quarantined,
-                           BlobCount, AccessChecked, PasswordSet>;
+                           BlobCount, AccessChecked, PasswordSet, DataRead>;
 
 struct Request {
   Repository repository;

@@ -96,7 +96,7 @@ Result<nlohmann::json> pass_file(const Monitor& monitor, std::size_t descriptor_
 
 // Returns the options of a node that stores clusters in the qcow2 image `file` as far as it can.
 // No write fails, because one child of the quorum accepts everything. A cluster that the image has
-// not stored cannot be read, because both its backing node and that child fail (decision 0147).
+// not stored cannot be read, because both its backing node and that child fail (D4).
 nlohmann::json lossy_store(const nlohmann::json& file, std::uint64_t size) {
   const nlohmann::json rule = {{"event", "none"}, {"iotype", "read"}};
   // With `read-zeroes`, a lost block could be reported as a hole.
@@ -615,7 +615,8 @@ Status Capture::confirm() {
   return write_capture_record(request_.directory, record_);
 }
 
-Status end_capture(libvirt::Session& session, const std::string& directory) {
+static Status close_capture(libvirt::Session& session, const std::string& directory,
+                            bool settles_bitmaps) {
   const auto read = read_capture_record(directory);
   if (!read) return read.error();
   if (!read.value()) return ok_status();
@@ -639,9 +640,18 @@ Status end_capture(libvirt::Session& session, const std::string& directory) {
   group.remove_readers(directory);
   if (Status ended = end_jobs(monitor, directory, record, turn.server()); !ended) return ended;
   if (Status freed = release_scratch_files(monitor, directory, record); !freed) return freed;
+  if (!settles_bitmaps) return ok_status();
   if (Status settled = settle_bitmaps(monitor, record); !settled) return settled;
   const auto xml = live_xml(session, domain.get());
   return xml ? close_detached_images(monitor, xml.value(), record) : xml.error();
+}
+
+Status release_capture(libvirt::Session& session, const std::string& directory) {
+  return close_capture(session, directory, false);
+}
+
+Status end_capture(libvirt::Session& session, const std::string& directory) {
+  return close_capture(session, directory, true);
 }
 
 }  // namespace clusterd::block

@@ -1,5 +1,5 @@
 // Capture: the disks of an active domain at one instant, as NBD exports, together with the blocks
-// that have changed since earlier captures (D4, D5 and decision 0046).
+// that have changed since earlier captures (D4, D5 and docs/design/backups.md#captures).
 //
 // The capture drives QEMU's block jobs itself. During a backup job of libvirt 9.0, libvirt would
 // lose the event of a guest agent that connects, and would delay all other events by 30 s.
@@ -17,7 +17,7 @@
 // block is then lost, and reading it fails.
 //
 // A VM can have one capture for each consumer at a time. A capture permits an external snapshot,
-// but QEMU rejects a commit, a block copy and a resize from begin() on (decision 0098).
+// but QEMU rejects a commit, a block copy and a resize from begin() on.
 #pragma once
 
 #include <cstdint>
@@ -128,6 +128,10 @@ struct LiveDisks {
 // Removes the bitmaps whose names `is_obsolete` selects, as far as QEMU permits it.
 [[nodiscard]] Status remove_bitmaps(const Monitor& monitor,
                                     const std::function<bool(const std::string&)>& is_obsolete);
+
+// Like end_capture(), which must still follow, but keeps the old and the new bitmaps. It is for a
+// consumer that has read the disks, and does not know yet whether it will confirm its point.
+[[nodiscard]] Status release_capture(libvirt::Session& session, const std::string& directory);
 
 // Undoes whatever a capture with this directory has left in QEMU, at whichever step it stopped, and
 // also in a later process. Leaves the files. Does nothing if there was no capture.
