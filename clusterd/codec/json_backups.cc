@@ -21,6 +21,11 @@ static void describe(JsonObject& out, const DiskDifference& difference) {
   out("bytes", difference.bytes);
 }
 
+static void describe(JsonObject& out, const ReadBack& read) {
+  out("bytes", read.bytes, "Read from the repository, and found intact.");
+  out("total", read.total, "The data of the point, without its holes.");
+}
+
 void describe(JsonObject& out, const PointDisk& disk) {
   out("id", to_string(disk.id));
   out("target", disk.target);
@@ -66,6 +71,7 @@ static void describe(JsonObject& out, const BackupResult& result) {
   out("full_read", result.full_read);
   out("bytes_compared", result.bytes_compared);
   out("difference", result.difference);
+  out("read_back", result.read_back, "Of a backup or a test. Null if it has compared no data.");
   out("points_removed", result.points_removed);
   out("healthy_after_ms", result.healthy_after);
   out("checks", result.checks);
@@ -75,6 +81,7 @@ void describe(JsonObject& out, const BackupJobReport& job) {
   out.component("BackupJob", "A backup job. The result is null until it has ended.");
   out("id", job.id);
   out("kind", job.kind);
+  out("automatic", job.automatic, "True for a test that `auto_test_every` has scheduled.");
   out("vm", or_null(job.vm));
   out("repository", job.repository);
   out("copy_to", or_null(job.copy_to));

@@ -70,6 +70,9 @@ CLUSTERD_NOTICE(backup_job_progress, (job, kind, subject, done, total),
                 "Job {job} ({kind} of {subject}): {done} of {total}");
 CLUSTERD_NOTICE(backup_checks_not_run, (vm, checks),
                 "The restore test of {vm} is incomplete. These checks were not run: {checks}");
+CLUSTERD_NOTICE(backup_data_tested, (vm, read, total),
+                "The restore test of {vm} has read {read} of {total}, and found that data intact. "
+                "It has booted no copy, because no health check of the guest can run in one");
 CLUSTERD_NOTICE(backup_job_done, (kind, subject, node),
                 "The {kind} of {subject} on {node} has succeeded");
 CLUSTERD_NOTICE(backup_job_failed, (kind, subject, error, detail),

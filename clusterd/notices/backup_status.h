@@ -21,6 +21,9 @@ CLUSTERD_NOTICE(alarm_backup_incomplete, (kind, vm, repository, cause, disks),
                 "VM. Otherwise attach them again, or remove them from the declaration. At a "
                 "recovery site, `clusterctl apply --force {vm}` accepts their loss");
 CLUSTERD_NOTICE(alarm_repository_damaged, (repository), "The repository {repository} is damaged");
+CLUSTERD_NOTICE(alarm_point_damaged, (vm, repository),
+                "A restore test could not read the data of {vm} in {repository}. Later restore "
+                "points share that data, and may be unusable too");
 CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
                 "The backups of {vm} may not be usable. {reason}");
 CLUSTERD_NOTICE(alarm_backup_not_quiesced, (vm, detail),
@@ -30,6 +33,11 @@ CLUSTERD_NOTICE(alarm_vm_without_backup, (vms, others),
 CLUSTERD_NOTICE(backup_guest_frozen, (vm, age),
                 "A backup may have left the file systems of {vm} frozen for {age}. If the guest "
                 "cannot write, run `virsh domfsthaw {vm}` on its node");
+
+// Why a backup is not `ok`.
+CLUSTERD_NOTICE(backup_unread, (vm, age),
+                "No restore test has verified the backups of {vm} for {age}. Run `clusterctl "
+                "backup test {vm}`");
 
 // Why a job is late although none has failed.
 CLUSTERD_NOTICE(backup_still_running, (job, node, age),

@@ -50,12 +50,17 @@ Json series_view(const Json& owner, const char* kind, ClusterTime now) {
     if (backup_tone(series) == Tone::bad && !is_lost) when = "never succeeded";
   } else if (backup_tone(series) == Tone::bad) {
     when = "last success " + age_text(success, now);
+  } else if (series.at("state") == yaml_value(BackupStatus::unknown)) {
+    when = "last known success " + age_text(success, now);
   } else {
     when = age_text(success, now);
   }
   if (!success.is_null() && kind == std::string_view("backup") &&
       !success.at("result").at("quiesced")) {
     when += ", not quiesced";
+  }
+  if (!success.is_null() && success.at("automatic") && success.at("result").at("checks").empty()) {
+    when += ", data only";
   }
   const std::string_view name = kind;
   if (name == "backup" || name == "copy") {
@@ -187,9 +192,11 @@ Json backups_view(const Json& status) {
   const std::size_t all = status.at("vms").size();
   Tone worst = no_policy.empty() ? Tone::ok : Tone::warn;
   if (!sorted.empty()) worst = std::min(worst, std::get<0>(sorted.front()));
-  return {{"text", fmt::format("{} of {} backed up on schedule.",
-                               all - status.at("coverage").at("without_backup").size(),
-                               count_text(all, "VM is", "VMs are"))},
+  const std::string share = fmt::format("{} of {} backed up on schedule.",
+                                        all - status.at("coverage").at("without_backup").size(),
+                                        count_text(all, "VM is", "VMs are"));
+  const bool is_known = status.at("cluster").at("synced");
+  return {{"text", is_known ? share : "This node does not know which backups are current."},
           {"problem", worst <= Tone::warn ? Json{{"tone", css_class(worst)}} : Json()},
           {"has_rows", !rows.empty()},
           {"rows", rows},

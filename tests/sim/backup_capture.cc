@@ -161,6 +161,7 @@ void SimBackups::choose_blocks(SimJob& job, SimJobDisk& disk, const SimPoint& pa
   SimContent& content = job.point.stored.at(disk.target).content;
   content = parent.stored.at(disk.target).content;
   disk.to_read = disk.dirty.at(parent.id);
+  job.point.damaged |= parent.damaged && !disk.to_read.all();
   const ComparedPoint compared{parent.id, parent.order, parent.difference.has_value()};
   SimDirty differing;
   bool is_found = false;
@@ -214,6 +215,9 @@ void SimBackups::seal(const SealPoint& request) {
 void SimBackups::store_point(Serial serial, SimJob& job) {
   if (!job.result.point.empty()) return end(serial, std::nullopt);
   if (!reaches_repository(serial, job, &SimBackups::store_point)) return;
+  if (world_.repositories[job.request.repository.name].spoils_writes) {
+    return end(serial, BackupError::repository_damaged);
+  }
   observer_.on_point_sealed(job);
   auto& points = world_.repositories[job.request.repository.name].points[job.request.vm.id];
   if (env_.site != nullptr && !points.empty() && points.back().taken < job.point.taken) {
@@ -226,6 +230,7 @@ void SimBackups::store_point(Serial serial, SimJob& job) {
   points.push_back(job.point);
   job.result.disks = job.point.saved.disks;
   job.result.point = job.point.id;
+  job.result.read_back = ReadBack{job.result.bytes_read, job.disks.size() * kSimBlocks};
   next(serial, moment(), &SimBackups::store_point);
 }
 

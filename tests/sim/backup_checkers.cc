@@ -66,6 +66,13 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
   std::uint32_t on_host = 1;
   std::uint32_t in_repository = 1;
   const std::string subject = fmt::format("{} runs job {}", name_of(host.id), request.job.str());
+  const auto has_automatic = [&](NodeId node, const OpId& id) {
+    const DaemonView view = view_of_(node);
+    if (!view.known) return false;
+    const auto logged = view.state->backups.jobs.find(id);
+    return logged != view.state->backups.jobs.end() && logged->second.task.automatic;
+  };
+  const bool is_automatic = has_automatic(host.id, request.job);
   for (const auto& [serial, job] : env_.world.backups.jobs) {
     const SimTime steady =
         std::min(together_(host.id, job.host), view_of_(job.host).responsive_for);
@@ -78,6 +85,8 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
       fail("J1", subject + " beside job " + job.request.job.str() + ", but one is exclusive");
     }
     if (request.restore || job.request.restore) continue;
+    // Another job may be planned after an automatic test, and yet begin before it.
+    if (is_automatic != has_automatic(job.host, job.request.job)) continue;
     if (job.host == host.id && job.request.copy_to.has_value() == request.copy_to.has_value()) {
       ++on_host;
     }

@@ -195,7 +195,8 @@ void declare_restorable_image(Declarations& all, const std::string& name) {
 
 void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share) {
   if (!Prng(seed).chance(share)) return;
-  sim.adjust = [before = std::move(sim.adjust), seed](Declarations& all) {
+  sim.adjust = [before = std::move(sim.adjust), seed,
+                is_upgraded = sim.old.empty()](Declarations& all) {
     if (before) before(all);
     Prng prng(seed + 1);
     all.cluster->parallel_backups_per_node = static_cast<std::uint32_t>(prng.between(1, 2));
@@ -203,7 +204,9 @@ void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share) {
       all.repositories[name] = draw_repository(name, prng);
     for (auto& [name, vm] : all.vms.edit_all()) {
       declare_restorable_image(all, name);
-      if (prng.chance(800)) vm.policy.backup = draw_policy(prng);
+      if (!prng.chance(800)) continue;
+      BackupPolicy& policy = vm.policy.backup.emplace(draw_policy(prng));
+      if (is_upgraded && policy.keep.last % 2 == 1) policy.auto_test_every = seconds(240);
     }
   };
 }

@@ -87,6 +87,7 @@ struct SimPoint {
   // one that is to be backed up.
   SimGuestDisks guest{};
   bool lacks_disk = false;
+  bool damaged = false;  // some of its data cannot be read, nor can that of a point built on it
 };
 
 // The kinds of recovery after which V10 compares the disks.
@@ -121,6 +122,7 @@ struct SimRepository {
   std::optional<BackupError> fault;
   std::map<NodeId, BackupError> node_faults{};  // like `fault`, for the jobs of one node
   std::uint64_t blobs = 0;
+  bool spoils_writes = false;  // what is stored now cannot be read
 
   [[nodiscard]] std::optional<BackupError> fault_on(NodeId node) const {
     return node_faults.contains(node) ? node_faults.at(node) : fault;

@@ -209,6 +209,8 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     const SimPoint* point = repository.find(vm, request.point);
     if (point == nullptr) return BackupError::point_not_found;
     job.result.point = point->id;
+    if (request.read_for && point->damaged) return BackupError::repository_damaged;
+    if (request.read_for) job.result.read_back = ReadBack{kSimBlocks, kSimBlocks};
     if (request.kind == BackupJobKind::test) return std::nullopt;
     remove(vm, job.result.point);
     if (const SimPoint* newest = repository.find(vm, "")) {

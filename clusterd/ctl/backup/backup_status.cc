@@ -30,10 +30,13 @@ std::string format_age(const BackupJobReport& job, ClusterTime now) {
 
 // Returns, for example, "ok, 3 h 5 min ago". After a failure, the time is that of the failure.
 std::string format_series(const BackupSeriesReport& series, ClusterTime now) {
-  const auto& latest = series.failure ? series.failure : series.success;
+  const bool has_failed = series.failure && series.state != BackupStatus::ok;
+  const auto& latest = has_failed ? series.failure : series.success;
   if (!latest) return text_of(series.state);
   if (series.state == BackupStatus::off) return "off, succeeded " + format_age(*latest, now);
-  return text_of(series.state) + ", " + format_age(*latest, now);
+  const bool is_data_only = latest->automatic && !has_failed && latest->result->checks.empty();
+  return text_of(series.state) + (is_data_only ? " (data only), " : ", ") +
+         format_age(*latest, now);
 }
 
 std::string format_backup_problems(const BackupReport& backups, ClusterTime now, bool colour) {
@@ -120,9 +123,13 @@ std::string format_job_detail(const BackupJobReport& job) {
     return total == 0 ? "" : format_progress("of " + format_size(total), done, total, 60);
   }
   const BackupResult& result = *job.result;
-  if (job.kind != BackupJobKind::backup) return result.point;
-  return fmt::format("{}: {} read, {} added{}", result.point, format_size(result.bytes_read),
-                     format_size(result.bytes_written),
+  const std::string read_back =
+      result.read_back ? fmt::format(", {} of {} read back", format_size(result.read_back->bytes),
+                                     format_size(result.read_back->total))
+                       : "";
+  if (job.kind != BackupJobKind::backup) return result.point + read_back;
+  return fmt::format("{}: {} read, {} added{}{}", result.point, format_size(result.bytes_read),
+                     format_size(result.bytes_written), read_back,
                      result.full_read ? ", full read (" + text_of(*result.full_read) + ")" : "");
 }
 
@@ -170,7 +177,6 @@ int show_backup_status(const Options& options, const std::string& name) {
     print_json(json_of(backups));
     return 0;
   }
-  print_text(outdated_note(status.synced, options.terminal));
   print_text(format_backups(backups, status.time, options.terminal) + details);
   return 0;
 }
@@ -187,6 +193,7 @@ std::string format_backups(const BackupReport& backups, ClusterTime now, bool co
 
 std::string format_backup_summary(const StatusReport& status, bool colour) {
   if (status.backups.repositories.empty()) return "";
+  if (!status.synced) return "Backups: unknown. See `clusterctl backup status`\n";
   std::size_t current = 0;
   std::map<BackupStatus, std::size_t> others;
   for (const VmBackupReport& vm : status.backups.vms) {

@@ -72,6 +72,7 @@ class VmRemovals {
     for (const auto& [key, period] :
          {std::pair("backup.every", &BackupPolicy::every),
           std::pair("backup.test_every", &BackupPolicy::test_every),
+          std::pair("backup.auto_test_every", &BackupPolicy::auto_test_every),
           std::pair("backup.compare_every", &BackupPolicy::compare_every)}) {
       if (!is_switched_off(was.backup.*period, is.backup.*period)) continue;
       add_policy(key, notice::removal_schedule(name_, key));

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "clusterd/engine/admin/status/repository_status.h"
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
@@ -24,6 +25,7 @@ namespace {
 
 constexpr Duration kMinBackupGrace = std::chrono::minutes(2);
 constexpr Duration kMaxBackupGrace = std::chrono::hours(24);
+constexpr Duration kUnreadLimit = std::chrono::hours(720);
 
 using JobWindow = std::optional<TimeWindow>;
 
@@ -200,7 +202,17 @@ class BackupReporter {
     const auto test_by = record.backup.success ? repeat_deadline(record.test, record.since,
                                                                  policy->test_every, window)
                                                : std::nullopt;
-    report.test = series(record.test, expect(BackupJobKind::test, policy->test_every, test_by));
+    Expectation test = expect(BackupJobKind::test, policy->test_every, test_by);
+    if (const auto due = auto_test_due(state_, id, *policy)) {
+      // Every other job goes first, so the allowance is not limited to a day.
+      test.every = policy->auto_test_every;
+      test.since = *record.auto_tests_since;
+      test.deadline = next_in_window(window, *due) + std::max(test.every / 2, kMinBackupGrace);
+    } else if (!away && policy->every != Duration(0) && test.every == Duration(0)) {
+      test.every = auto_test_interval(state_, *policy);  // from the first point on
+    }
+    report.test = series(record.test, test);
+    if (!away) apply_tests(record, *policy, report);
     if (report.copy_to.empty()) return report;
     Expectation copy =
         expect(BackupJobKind::copy, kMaxBackupGrace, copy_deadline(record, *policy, window));
@@ -275,8 +287,34 @@ class BackupReporter {
     }
   }
 
+  // Lowers the state of a VM's backup to what the reads of its data support.
+  void apply_tests(const VmBackups& record, const BackupPolicy& policy,
+                   VmBackupReport& report) const {
+    BackupSeriesReport& backup = report.backup;
+    const auto& point = record.backup.success;
+    if (!point || state_.feature_level < kAutoTestLevel) return;
+    if (record.damaged && backup.state != BackupStatus::lost) {
+      backup.state = BackupStatus::lost;
+      backup.reason = notice::alarm_point_damaged(report.name, policy.repository);
+    }
+    if (backup.state != BackupStatus::ok) return;
+    const auto& tested = record.test.success;
+    const ClusterTime since =
+        tested
+            ? tested->ended
+            : record.auto_tests_since.value_or(record.test.scheduled_since.value_or(point->ended));
+    std::optional<ClusterTime> limit = report.test.deadline;
+    if (!limit && !point->result.read_back) limit = point->ended + kUnreadLimit;
+    // A frequent test that is late has its own alarm, and casts no doubt on the points yet.
+    if (limit && !record.auto_tests_since) limit = std::max(*limit, since + kUnreadLimit);
+    if (!limit || now_ <= *limit) return;
+    backup.state = BackupStatus::unknown;
+    backup.reason = notice::backup_unread(report.name, now_ - since);
+  }
+
   [[nodiscard]] BackupJobReport describe(OpId id, const BackupTask& task) const {
     BackupJobReport report{id.str(), task.kind, "", task.repository, task.copy_to};
+    report.automatic = task.automatic;
     if (task.vm) {
       const auto known = state_.vms.find(*task.vm);
       report.vm = known == state_.vms.end() ? task.vm->str() : known->second.name;
@@ -329,10 +367,11 @@ class BackupReporter {
     }
     // A missing backup is worse than a failed attempt, but a failed test is worse than a late one.
     const bool late = report.deadline && now_ > *report.deadline;
-    if (late && (!past.failure || expected.task.kind == BackupJobKind::backup)) {
+    const bool has_failed = past.failure && !is_inconclusive(*past.failure);
+    if (late && (!has_failed || expected.task.kind == BackupJobKind::backup)) {
       report.state = BackupStatus::overdue;
       report.reason = overdue_reason(past, expected, report.reason);
-    } else if (past.failure) {
+    } else if (has_failed) {
       report.state = BackupStatus::failing;
     } else if (report.success && report.success->state == BackupJobStatus::incomplete) {
       report.state = BackupStatus::incomplete;

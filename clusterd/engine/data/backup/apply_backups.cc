@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/job_tasks.h"
 #include "clusterd/engine/data/backup/outcomes.h"
@@ -30,7 +31,8 @@ bool is_point_name(const std::string& name) {
 std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& body) {
   ClusterState& state = entry.state;
   const BackupTask& task = body.task;
-  if (task.kind == BackupJobKind::restore || is_snapshot_job(task.kind)) {
+  if (task.kind == BackupJobKind::restore || is_snapshot_job(task.kind) || task.automatic ||
+      task.without_copy) {
     return notice::backup_task_invalid(yaml_value(task.kind));
   }
   if (auto problem = task_problem(state, task)) return problem;
@@ -112,7 +114,8 @@ bool is_wanted(const ClusterState& state, const StartBackupJob& body) {
     return restore != nullptr && restore->order.point == task.point &&
            restore->order.repository == task.repository;
   }
-  const auto next = next_job(state, task);
+  auto next = next_job(state, task);
+  if (next && next->task.automatic) next->task.without_copy = task.without_copy;
   return next && next->task == task && next->earliest(state.time) == state.time;
 }
 
@@ -238,6 +241,8 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   BackupResult result = body.result;
   // A capture can fail because of the stop that preempts it, before the cancellation arrives.
   if (result.error && job->run->cancelled) result.error = job->run->cancelled;
+  if (state.feature_level < kAutoTestLevel) result.read_back.reset();
+  if (task.automatic) result = evaluate_auto_test(state, task, std::move(result));
   const NodeId node = job->run->executor.node;
   if (task.kind == BackupJobKind::backup && !result.error && !job->extra &&
       state.backups.vms.contains(*task.vm)) {
@@ -294,6 +299,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportRepositories& body) {
 }
 
 void settle_backups(ClusterState& state) {
+  begin_auto_tests(state);
   for (auto next = state.backups.jobs.begin(); next != state.backups.jobs.end();) {
     auto& [id, job] = *next++;
     if (!job.run) {

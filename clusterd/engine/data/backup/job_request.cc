@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/policy.h"
@@ -105,6 +106,22 @@ void prepare_copy(const ClusterState& state, const BackupTask& task, RunBackupJo
   if (series->success->task.point == task.point) request.point.clear();
 }
 
+void prepare_test(const ClusterState& state, const BackupTask& task, const BackupPolicy& policy,
+                  RunBackupJob& request) {
+  request.test_timeout = policy.test_timeout;
+  if (task.automatic) {
+    const auto checks = auto_test_checks(state, *task.vm);
+    request.health = checks.value_or(HealthPolicy{});
+    request.without_copy = task.without_copy || !checks;
+    request.read_for = auto_test_read_time(state, policy);
+  } else {
+    request.health = resolved(state, state.vms.at(*task.vm))->health;
+  }
+  // A part of the data could miss the damage.
+  const auto record = state.backups.vms.find(*task.vm);
+  if (record != state.backups.vms.end() && record->second.damaged) request.read_for = Duration(0);
+}
+
 bool has_freeze_intent(const ClusterState& state, const VmId& vm, const OpId& job) {
   const auto intent = state.backups.freezes.find(vm);
   return intent != state.backups.freezes.end() && intent->second.job == job;
@@ -160,10 +177,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   const BackupPolicy* declared = backup_policy(state, *task.vm);
   const BackupPolicy policy = declared != nullptr ? *declared : BackupPolicy{};
   if (task.kind == BackupJobKind::copy) prepare_copy(state, task, request);
-  if (task.kind == BackupJobKind::test) {
-    request.health = resolved(state, state.vms.at(*task.vm))->health;
-    request.test_timeout = policy.test_timeout;
-  }
+  if (task.kind == BackupJobKind::test) prepare_test(state, task, policy, request);
   if (task.kind == BackupJobKind::backup) {
     request.active = job.run->active;
     request.exclude_disks = policy.exclude_disks;

@@ -2,6 +2,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/slots.h"
 #include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/data/restore/restore_checks.h"
 #include "clusterd/engine/kernel/hold.h"
@@ -51,6 +52,16 @@ bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRu
   if (is_retrying_start(vm, run)) return false;
   // A start with virsh adds a holder, but leaves the generation unchanged.
   return vm.generation != run.generation || !vm.holders.empty() || read_blocker(state, id);
+}
+
+// Returns whether a requested job waits for the automatic test, or another job needs its memory.
+bool is_in_the_way(const ClusterState& state, const BackupJob& test) {
+  for (const auto& [id, job] : state.backups.jobs) {
+    if (job.run) continue;
+    if (is_exclusive(job.task.kind) && job.task.repository == test.task.repository) return true;
+    if (job.task.kind == BackupJobKind::test && job.task.vm == test.task.vm) return true;
+  }
+  return !Slots(state).has_memory(test.task, test.run->executor.node);
 }
 
 }  // namespace
@@ -232,6 +243,7 @@ bool must_yield(const ClusterState& state, const BackupJob& job) {
   if (task.kind == BackupJobKind::delete_point) return false;
   if (is_exclusive(task.kind)) return restore_waiting_for(state, task.repository) != nullptr;
   if (task_problem(state, task)) return true;
+  if (task.automatic) return is_in_the_way(state, job);
   const bool backs_up = task.kind == BackupJobKind::backup;
   if ((!backs_up && !is_snapshot_job(task.kind)) || job.run->may_seal) return false;
   const VmState& vm = state.vms.at(*task.vm);

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_memory.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/backup/scans.h"
@@ -65,9 +66,26 @@ void record_new_point(VmBackups& record, const BackupTask& task) {
   if (record.copies && !task.point.empty()) record.copies->missing.clear();
 }
 
+// Records what a backup or a test has shown about the VM's newest point.
+void record_evidence(ClusterState& state, const BackupOutcome& outcome) {
+  const BackupTask& task = outcome.task;
+  const BackupResult& result = outcome.result;
+  const bool has_stored = task.kind == BackupJobKind::backup && !result.error;
+  if (state.feature_level < kAutoTestLevel || (!has_stored && task.kind != BackupJobKind::test)) {
+    return;
+  }
+  VmBackups& record = state.backups.vms.at(*task.vm);
+  if (has_stored) record.had_agent = state.vms.at(*task.vm).guest.proven.agent;
+  if (result.read_back && result.read_back->bytes == result.read_back->total) {
+    record.damaged = false;
+  }
+  if (result.error == BackupError::repository_damaged && task.point.empty()) record.damaged = true;
+}
+
 void update_series(ClusterState& state, const BackupOutcome& outcome) {
   BackupSeries* series = find_series(state, outcome.task);
   if (series == nullptr || tests_other_point(state, outcome)) return;
+  record_evidence(state, outcome);
   const BackupResult& result = outcome.result;
   if (!result.error) {
     if (outcome.task.kind == BackupJobKind::backup && !series->success) {
@@ -76,13 +94,16 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
       for (BackupSeries* later : {&record.test, &record.copy}) {
         if (later->scheduled_since) later->scheduled_since = state.time;
       }
+      if (record.auto_tests_since) record.auto_tests_since = state.time;
     }
     if (outcome.task.vm) record_new_point(state.backups.vms.at(*outcome.task.vm), outcome.task);
     *series = BackupSeries{.success = outcome, .scheduled_since = series->scheduled_since};
     return;
   }
   if (is_job_failure(result)) {
-    series->failure = outcome;
+    if (!series->failure || is_inconclusive(*series->failure) || !is_inconclusive(outcome)) {
+      series->failure = outcome;
+    }
     ++series->failures;
   }
   series->retry_at = state.time + retry_delay(state, outcome.task, *result.error, series->failures);
@@ -138,6 +159,11 @@ void update_scheduled_since(ClusterState& state) {
     update(record.backup, policy->every != Duration(0));
     update(record.test, policy->test_every != Duration(0));
     update(record.copy, !copy_target(state.config, *policy).empty());
+    if (auto_test_interval(state, *policy) == Duration(0)) {
+      record.auto_tests_since.reset();
+    } else if (!record.auto_tests_since) {
+      record.auto_tests_since = state.time;
+    }
   }
   for (const auto& [name, repository] : state.config.repositories) {
     RepositoryState& record = state.backups.repositories.at(name);
@@ -148,6 +174,13 @@ void update_scheduled_since(ClusterState& state) {
 }
 
 }  // namespace
+
+void begin_auto_tests(ClusterState& state) {
+  BackupState& backups = state.backups;
+  if (backups.has_auto_tests || backups.vms.empty() || state.feature_level < kAutoTestLevel) return;
+  backups.has_auto_tests = true;
+  update_scheduled_since(state);
+}
 
 bool is_job_failure(const BackupResult& result) {
   return result.error && result.error != BackupError::cancelled &&
@@ -229,6 +262,9 @@ std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutc
       if (check.outcome == TestOutcome::not_run) skipped.push_back(check.name);
     }
     if (!skipped.empty()) return {notice::backup_checks_not_run(subject, skipped)};
+    if (const auto& read = result.read_back; read && task.without_copy) {
+      return {notice::backup_data_tested(subject, Bytes{read->bytes}, Bytes{read->total})};
+    }
     return {
         notice::backup_job_done(kind, subject, node_name(state, outcome.node.value_or(NodeId{})))};
   }

@@ -23,6 +23,9 @@ BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result);
 // names, or that has moved, prove nothing about the protection of the VM, and are dropped.
 void update_backup_records(ClusterState& state);
 
+// Schedules the automatic tests of the declared policies, once the feature level has them.
+void begin_auto_tests(ClusterState& state);
+
 // Returns whether a job has failed. One that was cancelled or preempted has not.
 [[nodiscard]] bool is_job_failure(const BackupResult& result);
 // Returns how a job counts as a task.

@@ -6,6 +6,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/policy.h"
@@ -32,6 +33,10 @@ constexpr Duration kGuestSettleTime{60000};
 ClusterTime turn_of(const ScheduledJob& job) {
   if (!is_exclusive(job.task.kind)) return job.due;
   return job.due + std::min<Duration>(job.interval / 4, std::chrono::hours(2));
+}
+
+bool boots_copy(const BackupTask& task) {
+  return task.kind == BackupJobKind::test && !task.without_copy;
 }
 
 class BackupPlanner {
@@ -81,12 +86,39 @@ class BackupPlanner {
         due.push_back(std::move(job));
       }
     }
-    std::stable_sort(due.begin(), due.end(),
-                     [](const auto& a, const auto& b) { return turn_of(a) < turn_of(b); });
+    std::stable_sort(due.begin(), due.end(), [](const auto& a, const auto& b) {
+      return std::pair(a.task.automatic, turn_of(a)) < std::pair(b.task.automatic, turn_of(b));
+    });
     for (ScheduledJob& job : due) {
-      auto reason = try_begin(std::nullopt, job.task, turn_of(job) <= now_);
+      auto reason = job.task.automatic ? try_auto_test(job.task)
+                                       : try_begin(std::nullopt, job.task, turn_of(job) <= now_);
       if (reason) plan_.delayed.emplace_back(std::move(job.task), std::move(*reason));
     }
+  }
+
+  // Like try_begin(). An automatic test takes only what is left, and keeps no room for itself.
+  std::optional<Notice> try_auto_test(BackupTask task) {
+    if (auto full = slots_.repository_blocker(task)) return full;
+    if (auto blocker = task_blocker(state_, task)) return blocker;
+    if (planned_.contains({task.kind, *task.vm})) {
+      return notice::backup_vm_busy(subject_of(state_, task));
+    }
+    const auto has_room = [&](const NodeBoot& host) { return slots_.has_room(task, host.node); };
+    if (std::ranges::none_of(hosts_, has_room)) return notice::backup_no_node();
+    task.without_copy = !auto_test_checks(state_, *task.vm);
+    std::vector<NodeBoot> hosts = hosts_for(task);
+    if (const auto limit = copy_awaited_until(state_, *task.vm); limit && hosts.empty()) {
+      if (now_ < *limit) {
+        keep_earliest(plan_.next, *limit);
+      } else {
+        task.without_copy = true;
+        hosts = hosts_for(task);
+      }
+    }
+    const auto free = std::ranges::find_if(hosts, has_room);
+    if (free == hosts.end()) return notice::backup_no_node();
+    begin(std::nullopt, task, *free);
+    return std::nullopt;
   }
 
   // A snapshot of a VM that is about to start would delay that start, which may be a failover.
@@ -159,7 +191,7 @@ class BackupPlanner {
       const VmState& vm = state_.vms.at(*task.vm);
       planned_.emplace(task.kind, *task.vm);
       generation = vm.generation;
-      if (task.kind == BackupJobKind::test) test_memory(host.node) -= vm.size.memory;
+      if (boots_copy(task)) test_memory(host.node) -= vm.size.memory;
     }
     plan_.intents.push_back({queued, task, host, generation});
   }
@@ -170,21 +202,24 @@ class BackupPlanner {
     std::vector<NodeBoot> hosts = hosts_;
     std::optional<NodeId> preferred;
     std::map<NodeId, Fitness> results;
-    if (captures || task.kind == BackupJobKind::test) {
+    if (captures || boots_copy(task)) {
       const VmState& vm = state_.vms.at(*task.vm);
       if (captures && !vm.holders.empty()) {
         const NodeBoot& holder = vm.holders.begin()->first;
         return can_take_jobs(state_, holder) ? std::vector{holder} : std::vector<NodeBoot>();
       }
+      std::erase_if(hosts, [&](const NodeBoot& host) {
+        if (captures) return false;
+        const std::uint64_t margin = task.automatic ? auto_margin(host.node) : 0;
+        return saturating_sub(test_memory(host.node), margin) < vm.size.memory;
+      });
       const PlacementVm checked(state_, vm);
       const NodePurpose purpose = captures ? NodePurpose::read : NodePurpose::test;
       for (const NodeBoot& host : hosts) {
         results[host.node] = fitness(checked, {state_, host.node, now_}, purpose, Detail::omit);
       }
-      std::erase_if(hosts, [&](const NodeBoot& host) {
-        return results[host.node].fit == Fit::excluded ||
-               (!captures && test_memory(host.node) < vm.size.memory);
-      });
+      std::erase_if(hosts,
+                    [&](const NodeBoot& host) { return results[host.node].fit == Fit::excluded; });
       if (captures && vm.last_host) preferred = vm.last_host->node;
     } else {
       for (const NodeBoot& host : hosts) {
@@ -249,12 +284,18 @@ class BackupPlanner {
     return test_memory_[node];
   }
 
+  std::uint64_t auto_margin(NodeId node) {
+    if (!auto_margins_.contains(node)) auto_margins_[node] = margin_of_auto_copy(state_, node);
+    return auto_margins_[node];
+  }
+
   const ClusterState& state_;
   const ClusterTime now_;
   Slots slots_;
   std::vector<NodeBoot> hosts_;  // that accept jobs which could also run elsewhere
   std::set<std::pair<BackupJobKind, VmId>> planned_;
   std::map<NodeId, std::uint64_t> test_memory_;
+  std::map<NodeId, std::uint64_t> auto_margins_;
   BackupPlan plan_;
 };
 

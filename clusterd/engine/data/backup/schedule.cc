@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
@@ -52,6 +53,11 @@ std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind
   const auto& newest = record.backup.success;
   if (!newest) return std::nullopt;
   if (kind == BackupJobKind::test) {
+    if (const auto due = auto_test_due(state, vm, policy)) {
+      task.automatic = true;
+      return ScheduledJob{std::move(task), std::max(*due, record.test.retry_at),
+                          policy.auto_test_every, window_of(state, policy.window)};
+    }
     return periodic_job(std::move(task), record.test, record.since, policy.test_every,
                         window_of(state, policy.window));
   }

@@ -1,5 +1,6 @@
 #include "clusterd/engine/data/backup/slots.h"
 
+#include "clusterd/engine/data/backup/auto_tests.h"
 #include "clusterd/engine/data/backup/job_memory.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
@@ -34,7 +35,11 @@ bool Slots::has_room(const Use& use, const BackupTask& task, std::uint32_t limit
   if (task.kind == BackupJobKind::copy) {
     return !use.draining && (is_target ? use.jobs : use.copies) < limit;
   }
-  return (!use.draining || use.copies > 0) && use.jobs < limit;
+  if (task.automatic) {
+    return !use.draining && use.jobs + use.tests < limit &&
+           use.tests < auto_test_slots(state_.config.repositories.at(task.repository));
+  }
+  return (!use.draining || use.copies + use.tests > 0) && use.jobs < limit;
 }
 
 std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
@@ -44,7 +49,7 @@ std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
     const std::uint32_t limit =
         is_exclusive(task.kind) ? 1 : state_.config.repositories.at(*name).parallel_jobs;
     if (!has_room(use->second, task, limit, name == &task.copy_to) ||
-        (is_exclusive(task.kind) && use->second.copies > 0)) {
+        (is_exclusive(task.kind) && use->second.copies + use->second.tests > 0)) {
       return notice::backup_repository_busy(*name);
     }
   }
@@ -55,6 +60,7 @@ bool Slots::has_room(const BackupTask& task, NodeId node) const {
   const auto use = nodes_.find(node);
   if (use == nodes_.end()) return true;
   if (task.concerns_snapshot()) return use->second.snapshots < kSnapshotJobsPerNode;
+  if (task.automatic && use->second.tests > 0) return false;
   return has_room(use->second, task, state_.config.cluster.parallel_backups_per_node) &&
          has_memory(task, node);
 }
@@ -81,6 +87,11 @@ void Slots::take(const BackupTask& task, NodeId node) {
   if (task.kind == BackupJobKind::scan) {
     ++nodes_[node].scans;
     ++repositories_[task.repository].scans;
+    return;
+  }
+  if (task.automatic) {
+    ++nodes_[node].tests;
+    ++repositories_[task.repository].tests;
     return;
   }
   if (!is_instant_restore(state_, task)) {

@@ -5,6 +5,9 @@
 // speed of its target, so on its node and in its source it counts only against other copies. A scan
 // must detect a loss in time, so it counts only against other scans.
 //
+// An automatic test needs a free slot to begin, but then delays only exclusive jobs. A node runs
+// one of them, and a repository half as many as it has slots.
+//
 // The jobs of a node also share `backup_memory_per_node`, unless one needs more by itself. Again,
 // only other restores count against a restore. Scans and instant restores do not count.
 #pragma once
@@ -34,8 +37,8 @@ class Slots {
   void take(const BackupTask& task, NodeId node);
 
   // These keep room for a job that has to wait, so that later jobs cannot starve it.
-  // Admits no further job to the repository, except for restores. While copies from it are still
-  // running, this holds back only further copies.
+  // Admits no further job to the repository, except for restores. While copies from it or
+  // automatic tests are still running, this holds back only further ones of these.
   void drain(const std::string& repository);
   // Keeps a slot of the task's repository for the next job on a busy node, unless a job on that
   // node is going to free one. A copy needs no such slot.
@@ -50,6 +53,7 @@ class Slots {
     std::uint32_t copies = 0;     // on a node or from a repository; they are not among `jobs`
     std::uint32_t scans = 0;      // nor are these
     std::uint32_t snapshots = 0;  // nor these, which include reverts
+    std::uint32_t tests = 0;      // nor the automatic ones, whose memory is not counted either
     std::uint64_t memory = 0;     // bytes, on a node
     std::uint64_t restore_memory = 0;
     bool memory_kept = false;

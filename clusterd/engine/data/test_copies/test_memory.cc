@@ -13,8 +13,10 @@ std::uint64_t memory_of_copies(const ClusterState& state, NodeId node) {
   for (const auto& [id, job] : state.backups.jobs) {
     if (job.task.kind != BackupJobKind::test || !job.run || job.run->executor.node != node)
       continue;
+    if (job.task.without_copy) continue;
     const auto vm = state.vms.find(*job.task.vm);
     if (vm != state.vms.end()) copies.add(vm->second.size);
+    if (job.task.automatic) copies.add({.memory = margin_of_auto_copy(state, node)});
   }
   for (const auto& [plan, tests] : state.sites.tests) {
     if (!tests.open || tests.open->executor.node != node || !state.sites.plans.contains(plan))
@@ -50,6 +52,11 @@ std::uint64_t memory_of_plan_test(const ClusterState& state, const std::string& 
 
 std::uint64_t memory_for_new_copies(const ClusterState& state, NodeId node) {
   return saturating_sub(capacity_of(state, node).memory_free(), memory_of_copies(state, node));
+}
+
+std::uint64_t margin_of_auto_copy(const ClusterState& state, NodeId node) {
+  const NodeCapacity capacity = capacity_of(state, node);
+  return capacity.margin + capacity.margin_per_vm;
 }
 
 bool copies_must_yield(const StepContext& context) {

@@ -16,4 +16,7 @@ namespace clusterd {
 // Returns whether this node's copies no longer fit while any VM has an operation, such as a start.
 [[nodiscard]] bool copies_must_yield(const StepContext& context);
 
+// Returns the memory that the copy of an automatic test leaves to the host and its QEMU processes.
+[[nodiscard]] std::uint64_t margin_of_auto_copy(const ClusterState& state, NodeId node);
+
 }  // namespace clusterd
