@@ -104,6 +104,7 @@ TEST_CASE("json: a status has the documented shape") {
   report.vms[0].migration_progress = MigrationProgressReport{};
   report.vms[0].start_blocked.emplace();
   report.vms[0].hold.emplace();
+  report.vms[0].recovery.emplace();
   report.vms[0].firmware.emplace();
   report.vms[0].snapshots.emplace();
   report.vms[0].fault_tolerance.emplace();

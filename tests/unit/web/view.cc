@@ -18,7 +18,7 @@ Json vm(const std::string& name, const std::string& state, const Json& why = nul
 }
 
 Json status_of(Json vms) {
-  return {{"cluster", {{"synced", true}}},
+  return {{"cluster", {{"synced", true}, {"reserve", nullptr}}},
           {"nodes",
            {{{"name", "n1"},
              {"state", "online"},
@@ -85,6 +85,9 @@ TEST_CASE("web view: a condition without an alarm is the headline while it lasts
     CHECK(summary.at("code") == code);
     CHECK_FALSE(summary.at("advice").is_null());
   };
+  changing["vms"][0]["recovery"] = {{"state", "booting"}};
+  CHECK(summary_view(changing).at("code") == "guests_booting");
+  check_headline("/vms/0/recovery", {{"state", "not_healthy"}}, "guests_silent");
   check_headline("/cluster/quorate", false, "no_quorum");
   check_headline("/cluster/synced", false, "not_synced");
   check_headline("/vms/0/state", "pending", "vms_down");
