@@ -23,10 +23,10 @@ constexpr std::size_t kMaxXmlDiffs = 200;
 // The words of clusterctl.
 constexpr auto kVmVerbs = schema::values_up_to<enum_last(VmCommandKind{})>(
     "start", "stop", "restart", "manage", "unmanage", "migrate", "migrate-cancel", "release",
-    "accept-storage", "stop");
+    "accept-storage", "stop", "reset-health");
 constexpr auto kNodeVerbs = schema::values_up_to<enum_last(NodeCommandKind{})>(
-    "fence", "confirm-dead", "cancel-fence", "drain", "undrain", "condition set",
-    "condition clear");
+    "fence", "confirm-dead", "cancel-fence", "drain", "undrain", "condition set", "condition clear",
+    "record-test passed", "record-test failed");
 constexpr auto kClusterVerbs = schema::values_up_to<enum_last(ClusterCommandKind{})>(
     "disarm", "arm", "cluster shutdown", "cluster start", "cluster recheck");
 

@@ -35,15 +35,16 @@ void SimHypervisor::migrate(const DispatchMigration& request) {
 
 // Reports a failed migration, unless the daemon that requested it has ended.
 void SimHypervisor::end_copy(const DispatchMigration& request, std::uint64_t session,
-                             std::string why) {
+                             std::string why, StartError error) {
   const auto job = host_.outgoing.find(request.vm);
   if (job != host_.outgoing.end() && job->second == request.op) host_.outgoing.erase(job);
   if (session != session_) return;
   const DomainState state = observe(request.vm).state;
   const bool lost = !available_;
   const Outcome outcome = lost ? Outcome::unknown : Outcome::failed_without_effect;
-  post_later(env_.between(milliseconds(1), milliseconds(30)),
-             VmOperationEnded{request.op, request.vm, outcome, state, std::move(why)});
+  VmOperationEnded ended{request.op, request.vm, outcome, state, std::move(why)};
+  ended.start_error = error;
+  post_later(env_.between(milliseconds(1), milliseconds(30)), std::move(ended));
 }
 
 void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session) {
@@ -73,6 +74,10 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
   if (!granted || taken) return end_copy(request, session, "the target's hook rejected it");
   if (!env_.mirrors->can_open(request.target, host_.domains.at(request.vm).devices)) {
     return end_copy(request, session, "the target cannot open a disk");
+  }
+  if (const auto error = env_.start_errors.find({request.vm, request.target});
+      error != env_.start_errors.end() && error->second == StartError::unrecognized) {
+    return end_copy(request, session, "QEMU has exited on the target", error->second);
   }
   target.host_.departed.erase(request.vm);
   target.host_.guest_shutdowns.erase(request.vm);

@@ -14,7 +14,7 @@ namespace {
 
 using std::chrono::seconds;
 
-// From the release of a lock to the running VM (docs/decisions/0030).
+// From the release of a lock to the running VM (docs/design/placement.md#failed-starts).
 constexpr SimTime kAfterRelease = seconds(5);
 // For one failed start and the choice of the next node.
 constexpr SimTime kPerNode = seconds(2);

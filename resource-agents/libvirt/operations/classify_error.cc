@@ -96,4 +96,9 @@ StartError classify_start_error(int code, int domain, std::string_view message) 
   return by_message(message);
 }
 
+bool reports_qemu_exit(std::string_view message) {
+  return message.find("process exited while connecting to monitor") != message.npos ||
+         message.find("unexpectedly closed the monitor") != message.npos;
+}
+
 }  // namespace clusterd::libvirt

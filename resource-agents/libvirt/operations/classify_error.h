@@ -1,4 +1,5 @@
-// Classifies the error of a failed virDomainCreateXML call (docs/decisions/0030).
+// Classifies the error of a failed virDomainCreateXML call
+// (docs/design/placement.md#failed-starts).
 #pragma once
 
 #include <string_view>
@@ -11,5 +12,9 @@ namespace clusterd::libvirt {
 // virErrorDomain. `message` is read only if libvirt has no specific code for the failure, as for
 // every error of QEMU itself. Cannot fail: any other error is `unrecognized`.
 [[nodiscard]] StartError classify_start_error(int code, int domain, std::string_view message);
+
+// Returns whether libvirt's `message` reports that a QEMU process has exited. If the guest still
+// runs on the source of a failed migration, that process was the one on the target.
+[[nodiscard]] bool reports_qemu_exit(std::string_view message);
 
 }  // namespace clusterd::libvirt

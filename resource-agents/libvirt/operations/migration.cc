@@ -16,6 +16,7 @@
 #include "clusterd/os/migration_ports.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/operations/classify_error.h"
 #include "resource-agents/libvirt/operations/migration_connection.h"
 
 namespace clusterd::libvirt {
@@ -201,6 +202,7 @@ VmOperationEnded perform_migration(Session& session, const OperationContext& con
   const Status copied = request.hands_over ? end_primary(session, context, request)
                                            : transfer_guest(session, context, request);
   if (!copied) ended.detail = copied.error().message;
+  if (reports_qemu_exit(ended.detail)) ended.start_error = StartError::unrecognized;
   // The source can stay paused for the migration (`paused_incoming`) shortly after the call.
   for (;;) {
     const auto queried = query_vm(session, context.agents, request.vm);

@@ -9,7 +9,9 @@
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/conditions.h"
@@ -250,6 +252,16 @@ std::optional<Notice> clear_condition(ClusterState& state, const NodeCommandEntr
   return std::nullopt;
 }
 
+std::optional<Notice> record_test(ClusterState& state, const NodeCommandEntry& body) {
+  if (auto blocker = upgrade_blocker(state, kRunFailuresLevel)) return blocker;
+  if (body.kind == NodeCommandKind::test_passed) {
+    record_passed_test(state, body.host.node);
+  } else {
+    record_failed_test(state, body.host.node, body.reason);
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body) {
@@ -273,6 +285,9 @@ std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body) {
       return set_condition(state, body);
     case NodeCommandKind::clear_condition:
       return clear_condition(state, body);
+    case NodeCommandKind::test_passed:
+    case NodeCommandKind::test_failed:
+      return record_test(state, body);
   }
   return std::nullopt;
 }

@@ -17,6 +17,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -153,6 +154,7 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
     case manage:
     case unmanage:
     case accept_storage:
+    case reset_health:
       return ControlReply{};
     case release:
       return done_reply(notice::reply_vm_released(vm.name));
@@ -208,17 +210,20 @@ WaitOutcome shutdown_outcome(const ClusterState& state) {
   return StillWaiting{notice::progress_shutdown(stopping)};
 }
 
-WaitOutcome checks_outcome(const ClusterState& state) {
+WaitOutcome checks_outcome(const ClusterState& state, const WaitForChecks& wait) {
+  constexpr std::size_t kMaxAwaitedValidations = 150;  // they take about six seconds
+  const bool awaits_xml = wait.validations && state.vms.size() <= kMaxAwaitedValidations;
   std::vector<std::string> checking;
   for (const auto& [id, node] : state.nodes) {
     const NodeChecks& checks = node.checks;
     const bool is_done =
-        checks.completed == checks.requested &&
+        checks.completed == checks.requested && !(awaits_xml && checks.revalidating) &&
         (state.config.repositories.empty() || checks.repositories_completed == checks.requested);
     if (synced_member(state, id) != nullptr && !is_done) checking.push_back(node.name);
   }
-  if (checking.empty()) return ControlReply{};
-  return StillWaiting{notice::progress_resource_checks(checking)};
+  if (!checking.empty()) return StillWaiting{notice::progress_resource_checks(checking)};
+  if (!wait.validations || awaits_xml) return ControlReply{};
+  return ControlReply{ReplyCode::done, {notice::validations_continue()}};
 }
 
 }  // namespace
@@ -246,7 +251,7 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    if (auto reply = task_reply(state, *wait.task, wait.goal)) return *reply;
                    return StillWaiting{task_progress(state, *wait.task, now)};
                  },
-                 [&](const WaitForChecks&) { return checks_outcome(state); },
+                 [&](const WaitForChecks& wait) { return checks_outcome(state, wait); },
                  [&](const WaitForShutdown&) -> WaitOutcome {
                    if (!is_first_check(state, checked)) return StillWaiting{};
                    return shutdown_outcome(state);

@@ -33,7 +33,8 @@ struct WaitForShutdown {
 
 // Waits until every synced member has repeated its resource checks.
 struct WaitForChecks {
-  CLUSTERD_FIELDS();
+  bool validations = false;  // also until libvirt has validated the XML of all VMs again
+  CLUSTERD_FIELDS(s.validations);
 };
 
 // Waits for the task that the command has opened, joined or cancelled.

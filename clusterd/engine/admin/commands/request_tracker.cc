@@ -180,7 +180,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             if (request.wait && request.kind == ClusterCommandKind::shutdown) {
               condition = WaitForShutdown{};
             }
-            if (request.kind == ClusterCommandKind::recheck) condition = WaitForChecks{};
+            if (request.kind == ClusterCommandKind::recheck) {
+              condition = WaitForChecks{request.wait};
+            }
             enqueue(context, event, ClusterCommandEntry{request.kind, request.reason}, condition);
           },
           [&](const RecoverCluster& request) {
@@ -339,6 +341,11 @@ void RequestTracker::request_node(StepContext& context, const ClientRequest& eve
       request.this_node ? std::optional(context.self().node) : node_by_name(state, request.name);
   if (!node || !state.nodes.contains(*node)) {
     return reject_request(context, event.client, unknown_node_notice(state, request.name));
+  }
+  // An older daemon could not decode these commands.
+  if (auto blocker = upgrade_blocker(state, kRunFailuresLevel);
+      blocker && request.kind >= NodeCommandKind::test_passed) {
+    return reject_request(context, event.client, std::move(*blocker));
   }
   WaitCondition condition;
   if (request.wait && request.kind == NodeCommandKind::drain) condition = WaitForDrain{*node};
@@ -608,7 +615,10 @@ void RequestTracker::reconcile(StepContext& context) {
       if (const auto reply = poll(context, command, *accepted)) finish(context, id, *reply);
     } else if (context.may_act()) {
       auto& proposing = std::get<Proposing>(command.phase);
-      if (auto blocker = upgrade_blocker(context.state(), level_of(command.body))) {
+      const auto* vm = std::get_if<VmCommandEntry>(&command.body);
+      const bool resets = vm != nullptr && vm->kind == VmCommandKind::reset_health;
+      const std::uint32_t level = resets ? kGuestRecordLevel : level_of(command.body);
+      if (auto blocker = upgrade_blocker(context.state(), level)) {
         finish(context, id, {ReplyCode::rejected, {std::move(*blocker)}});
       } else if (id < first_waiting || proposing.sent || is_urgent(command.body)) {
         if (holds_back(context, command)) continue;

@@ -8,6 +8,7 @@
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
@@ -111,6 +112,10 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
     return cancelled || node == target.node || !state.nodes.contains(node);
   });
   if (!cancelled) migration.failed_targets.push_back(target.node);
+  // The QEMU of a target that has died meanwhile is not to blame.
+  if (!cancelled && body.start_error == StartError::unrecognized && vm.holders.contains(target)) {
+    record_failed_receipt(state, body.vm, target.node, body.detail);
+  }
   ignore_departures_from(state, body.vm, vm, target.node);
   if (vm.holders.erase(target) != 0) {
     vm.stale_target = second_phase(state, vm, VmOpKind::migrate_cleanup);
@@ -184,6 +189,7 @@ void close_finish(ClusterState& state, const VmOperationResult& body, VmState& v
     release_holder(state, body.vm, target);
     return;
   }
+  record_received_vm(state, body.vm, vm, target.node);
   vm.migration = {.home = vm.migration.home, .cooldown_until = vm.migration.cooldown_until};
   std::optional<std::string> source;
   if (vm.last_host) {

@@ -63,5 +63,11 @@ TEST_CASE("libvirt: a specific error code takes precedence over the message") {
         StartError::libvirt_unavailable);
 }
 
+TEST_CASE("libvirt: the exit of QEMU is distinguished from other errors of a migration") {
+  CHECK(reports_qemu_exit("internal error: process exited while connecting to monitor: no BIOS"));
+  CHECK(reports_qemu_exit("internal error: QEMU unexpectedly closed the monitor (vm='web1')"));
+  CHECK_FALSE(reports_qemu_exit("operation aborted: migration out job: canceled by client"));
+}
+
 }  // namespace
 }  // namespace clusterd::libvirt::classify_error_test
