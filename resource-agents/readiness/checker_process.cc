@@ -45,12 +45,14 @@ void CheckerProcess::check(const CheckResources& request) {
   for (const Digest key : request.forget) {
     needs_.erase(key);
     definitions_.erase(key);
+    revalidate_.erase(key);
     unsent_.insert(key);
   }
   for (const Need& need : request.check) {
     unsent_.insert(needs_.emplace(key_of(need), need).first->first);
   }
   definitions_.insert(request.definitions.begin(), request.definitions.end());
+  revalidate_.insert(request.revalidate.begin(), request.revalidate.end());
   if (timer_ == Loop::kNoTimer) return child_ ? send() : start();
   if (!child_) post_undetermined();
 }
@@ -110,6 +112,7 @@ void CheckerProcess::send() {
     CheckResources request =
         need == needs_.end() ? CheckResources{{}, {key}} : CheckResources{{need->second}, {}};
     if (definitions_.contains(key)) request.definitions[key] = definitions_.at(key);
+    if (revalidate_.contains(key)) request.revalidate.insert(key);
     const std::string packet = to_bytes(request);
     if (packet.size() > kMaxPacket) {
       sink_.post(
@@ -119,6 +122,7 @@ void CheckerProcess::send() {
       timer_ = loop_.add_timer(kResendDelay, [this] { send(); });  // receive() notices an exit
       return;
     }
+    revalidate_.erase(key);
   }
 }
 

@@ -49,6 +49,7 @@ class CheckerProcess final : public ResourceChecker {
   const Log log_;
   std::map<Digest, Need> needs_;
   std::map<Digest, DomainDefinition> definitions_;
+  std::set<Digest> revalidate_;  // a subset of unsent_; see CheckResources
   std::set<Digest> unsent_;  // to be checked if they are in needs_, and otherwise forgotten
   std::optional<ChildProcess> child_;
   Descriptor socket_;

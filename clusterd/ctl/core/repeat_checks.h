@@ -8,6 +8,7 @@ namespace clusterd::ctl {
 // Has all nodes check the resources of the VMs and the backup repositories again, and waits up to
 // 12 seconds for their results. Returns the reply, which is a denial for users other than
 // administrators. After any failure, the nodes still repeat their checks within 30 seconds.
-[[nodiscard]] ControlReply repeat_checks(Options options);
+// libvirt also validates the XML of all VMs again, for which only `with_xml` waits.
+[[nodiscard]] ControlReply repeat_checks(Options options, bool with_xml = false);
 
 }  // namespace clusterd::ctl

@@ -63,6 +63,18 @@ TEST_CASE_METHOD(Validations,
   CHECK(reported == Results{{key("web"), CheckCause::none}});
 }
 
+TEST_CASE_METHOD(Validations, "definitions: a request can have an accepted one validated again") {
+  request("web");
+  finish(Validation::Kind::accepted);
+  CheckResources again{{{NeedKind::definition, "web"}}, {}, {{key("web"), {}}}, {key("web")}};
+  queue.take(again, now);
+  wait(Duration(0));
+  CHECK(started == Names{"web", "web"});
+  reported.clear();
+  finish(Validation::Kind::accepted);
+  CHECK(reported == Results{{key("web"), CheckCause::none}});  // this ends the wait of `doctor`
+}
+
 TEST_CASE_METHOD(Validations, "definitions: a slow libvirt does not hold up the replies") {
   request("web");
   request("db");
@@ -72,6 +84,19 @@ TEST_CASE_METHOD(Validations, "definitions: a slow libvirt does not hold up the 
   finish(Validation::Kind::accepted);
   finish(Validation::Kind::rejected);
   CHECK(reported.at(key("db")) == CheckCause::rejected);
+}
+
+TEST_CASE("definitions: a reply before the validation is marked, and is followed by the result") {
+  std::vector<bool> validating;
+  DefinitionQueue queue{
+      {[](const std::string&, const DomainDefinition&) {},
+       [&](Digest, const ResourceResult& result) { validating.push_back(result.validating); }}};
+  CheckResources request{{{NeedKind::definition, "web"}}, {}};
+  request.definitions[key("web")] = {};
+  queue.take(request, Instant{});
+  std::ignore = queue.advance(Instant{} + DefinitionQueue::kReplyTimeout);
+  queue.finish({Validation::Kind::accepted}, Instant{} + DefinitionQueue::kReplyTimeout);
+  CHECK(validating == std::vector{true, false});
 }
 
 TEST_CASE_METHOD(Validations, "definitions: a rejection remains while libvirt is unavailable") {
