@@ -56,6 +56,7 @@ CLUSTERD_NOTICE(update_step_check, (node), "{node}: check that the cluster can d
 CLUSTERD_NOTICE(update_step_command, (node), "{node}: run the command");
 CLUSTERD_NOTICE(update_step_reboot, (node), "{node}: reboot");
 CLUSTERD_NOTICE(update_step_wait, (node), "{node}: wait until it is ready");
+CLUSTERD_NOTICE(update_step_test, (node), "{node}: run a test guest");
 CLUSTERD_NOTICE(update_step_undrain, (node), "{node}: undrain the node");
 CLUSTERD_NOTICE(update_step_return, (node, vm), "{node}: migrate {vm} back");
 CLUSTERD_NOTICE(update_step_end, (node), "{node}: record that it is up to date");
@@ -70,6 +71,14 @@ CLUSTERD_NOTICE(update_command_failed, (node, status, output),
                 "in /var/lib/clusterd/update/output there");
 CLUSTERD_NOTICE(update_command_aborted, (node),
                 "The command was killed on {node}, or the host has restarted while it ran");
+CLUSTERD_NOTICE(
+    update_test_failed, (node, error),
+    "{node} has not proven that it can run a VM, so no further host is updated. {error}");
+CLUSTERD_NOTICE(update_test_omitted, (node),
+                "{node} has not run a test guest, because its clusterd is too old for that");
+CLUSTERD_NOTICE(update_test_tolerated, (node),
+                "{node} cannot run a test guest, which --force accepts because it failed before "
+                "this attempt too");
 CLUSTERD_NOTICE(update_lock_lost, (node),
                 "The connection that locks {node} against other commands has ended");
 CLUSTERD_NOTICE(update_vm_not_returned, (vm, node, error),

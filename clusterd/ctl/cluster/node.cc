@@ -13,6 +13,7 @@
 #include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/cluster/forecast.h"
+#include "clusterd/ctl/cluster/node_test.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/selection.h"
@@ -294,6 +295,8 @@ Commands node_commands() {
         reason},
        confirm_dead},
       node_condition_command(),
+      node_test_command(),
+      node_record_test_command(),
       node_add_command(),
       node_remove_command()};
   return {{.name = "node", .help = "List, add, remove, drain or fence nodes", .subcommands = node}};

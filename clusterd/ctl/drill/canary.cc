@@ -22,7 +22,6 @@ namespace clusterd::ctl::drill {
 namespace {
 
 // These agree with canary.s.
-constexpr const char* kReadState = "xp /7wx 0x1000";
 constexpr std::uint32_t kMagic = 0x4c4c5244;
 constexpr const char* kDiskSize = "16MiB";
 
@@ -162,7 +161,7 @@ Poll Canary::observe(const StatusReport& status, Boot boot, std::optional<Canary
             vm->state == VmStatus::failed || vm->desired != DesiredState::running};
   }
   node_ = vm->node;
-  const auto dump = monitor(kReadState);
+  const auto dump = monitor(kReadCanaryState);
   if (!dump) return {notice::drill_canary_unreadable(node_, dump.error().message)};
   const auto now = parse_canary_state(dump.value());
   if (!now || (boot == Boot::next && now->boot == state_.boot)) {

@@ -25,7 +25,9 @@ struct CanaryState {
   Fault fault = Fault::none;   // why it has halted
 };
 
-// Reads the output of QEMU's `xp` command. Returns nullopt if the guest has not booted.
+// The command of QEMU's monitor that shows this state. It agrees with canary.s.
+inline constexpr const char* kReadCanaryState = "xp /7wx 0x1000";
+// Reads the output of that command. Returns nullopt if the guest has not booted.
 [[nodiscard]] std::optional<CanaryState> parse_canary_state(const std::string& dump);
 
 // Returns why `now` shows a fault, or the loss of a record that was flushed at `before`.

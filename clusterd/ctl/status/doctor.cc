@@ -23,6 +23,7 @@
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/backup/backup.h"
+#include "clusterd/ctl/cluster/node_test.h"
 #include "clusterd/ctl/config/config_audit.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
@@ -42,6 +43,7 @@
 #include "clusterd/notices/mirror_doctor.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/os/helper/users.h"
 #include "clusterd/os/memory_file.h"
@@ -524,6 +526,23 @@ void examine_mirroring(const Configuration& config, const std::string& self, Che
   if (problems.empty()) checks.add("disks", CheckResult::ok, notice::doctor_mirroring_ok());
 }
 
+// The result can raise an alarm, so this precedes the query of the alarms.
+void examine_test_guest(const Options& options, Checks& checks) {
+  const HostTest test = test_this_host(options, false);
+  switch (test.outcome) {
+    case HostTest::Outcome::passed:
+      return checks.add("libvirt", CheckResult::ok, test.result);
+    case HostTest::Outcome::failed:
+      for (const Notice& cause : test.unrecorded)
+        checks.add("libvirt", CheckResult::warning, cause);
+      return checks.add("libvirt", CheckResult::problem, test.result);
+    case HostTest::Outcome::not_run:
+      return checks.add("libvirt", CheckResult::warning, test.result);
+    case HostTest::Outcome::not_needed:
+      return;
+  }
+}
+
 void examine_configuration(const Options& options, const StatusReport& status,
                            const corosync::CorosyncSettings& corosync, Checks& checks) {
   const auto stored = fetch_configuration(options);
@@ -574,8 +593,11 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
   std::optional<Notice> outdated;
   // A satellite takes no commands, so it reports the results of the periodic checks.
   if (kind == NodeKind::voter) {
-    const ControlReply reply = repeat_checks(options);
+    const ControlReply reply = repeat_checks(options, true);
     if (reply.code != ReplyCode::done) outdated = notice::doctor_recheck_failed(reply.notices);
+    for (const Notice& note : reply.notices) {
+      if (note == notice::validations_continue) checks.add("readiness", CheckResult::warning, note);
+    }
   }
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
@@ -594,11 +616,14 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
       checks.add("cluster", CheckResult::warning, Json::parse(alarm_json(alarm)));
     }
   }
+  if (!status.synced) return examine_configuration(options, status, corosync, checks);
   examine_downtime(status.vms, checks);
   examine_readiness(status.vms, outdated, checks);
   examine_configuration(options, status, corosync, checks);
   for (const NodeReport& node : status.nodes) examine_node(node, !status.mirrors.empty(), checks);
-  if (const auto& reserve = status.reserve; reserve && !reserve->ok) {
+  if (const auto& reserve = status.reserve; reserve && reserve->checking) {
+    checks.add("cluster", CheckResult::warning, *reserve->checking);
+  } else if (reserve && !reserve->ok) {
     const auto warn = [&](const LimitReport& limit) {
       checks.add(
           "cluster", CheckResult::warning,
@@ -635,6 +660,7 @@ int run_doctor(const Options& options) {
   examine_host(checks);
   check_key_replacement(checks);
   examine_libvirt_port(checks);
+  examine_test_guest(options, checks);
   examine_cluster(options, corosync, kind, checks);
   if (options.json) {
     print_json(checks.json());

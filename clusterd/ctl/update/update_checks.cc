@@ -4,6 +4,7 @@
 #include <map>
 
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/model/vm/run_failures.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/mirror_status.h"
@@ -151,6 +152,11 @@ const Json* find_named(const Json& list, const std::string& name) {
 bool is_drained(const Json& status, const std::string& node) {
   const Json* found = find_named(status.at("nodes"), node);
   return found != nullptr && field(*found, "state") == "maintenance";
+}
+
+bool has_test_guest(const Json& status, const std::string& node) {
+  const Json* found = find_named(status.at("nodes"), node);
+  return found != nullptr && found->at("feature_level") >= kRunFailuresLevel;
 }
 
 std::vector<Notice> outage_obstacles(const Json& status, const Json& forecast,

@@ -17,6 +17,9 @@ namespace clusterd::ctl::update {
 // Returns whether the node is up and in maintenance mode.
 [[nodiscard]] bool is_drained(const Json& status, const std::string& node);
 
+// Returns whether the node's release has `clusterctl node test`.
+[[nodiscard]] bool has_test_guest(const Json& status, const std::string& node);
+
 struct Outage {
   std::string node;
   std::set<std::string> members;  // the nodes that must be up

@@ -6,6 +6,8 @@
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/model/vm/run_failures.h"
+#include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/setup.h"
 #include "clusterd/notices/update.h"
 
@@ -13,6 +15,8 @@ namespace clusterd::ctl::update {
 namespace {
 
 constexpr Duration kLoginPause{1000};  // between polls, because each one logs in to the host
+constexpr Duration kTestTimeout{300'000};         // exceeds the limits of `node test` itself
+constexpr const char* kTestFault = "test guest";  // in UpdateRecord::faults
 
 // The update of one node. Each function that returns bool returns whether the update may continue,
 // and otherwise leaves the reasons in `result`.
@@ -40,7 +44,7 @@ class NodeUpdate {
     if (record_.phase == updated) {
       if (state_.boot == record_.boot_before_reboot && !reboot()) return false;
       if (!enter(notice::update_step_wait(name_)) || !wait_ready()) return false;
-      if (!undrain() || !save(returning)) return false;
+      if (!prove_host() || !undrain() || !save(returning)) return false;
     }
     step_ = notice::update_step_wait(name_);
     return wait_ready() && return_vms() && end();
@@ -122,6 +126,10 @@ class NodeUpdate {
     const bool has_begun = record_.phase != UpdatePhase::pending;
     // A fault that has appeared since then may be the work of an update.
     if (!has_begun || request_.force) record_.faults = known_faults(status_, name_);
+    // Such a host cannot show whether the update is harmful, so only --force passes over it.
+    if (request_.force && has_test_guest(status_, name_) && !test_host()) {
+      record_.faults.insert(kTestFault);
+    }
     if (drained && has_begun) return true;
     record_.keep_drained = drained;
     record_.vms.clear();
@@ -201,6 +209,37 @@ class NodeUpdate {
       status_ = status.value();
       return readiness_problems(status_, name_, record_.faults);
     });
+  }
+
+  // Runs the test guest. A voter records the result itself, and a satellite's voter does it here.
+  Status test_host() {
+    const auto tested = call_clusterctl(host_, {"node", "test"}, kTestTimeout);
+    Status result = tested ? ok_status() : tested.error();
+    if (!host_.voter || status_.at("cluster").at("feature_level") < kRunFailuresLevel) {
+      return result;
+    }
+    const auto recorded = call_clusterctl(
+        command_host(host_), {"node", "record-test", name_, result ? "passed" : "failed"});
+    if (!recorded) {
+      result_.notices.push_back(notice::test_guest_not_recorded(recorded.error().message));
+    }
+    return result;
+  }
+
+  // The return of its VMs is no substitute: a host may have none, and they would be at risk.
+  bool prove_host() {
+    if (!has_test_guest(status_, name_)) {
+      result_.notices.push_back(notice::update_test_omitted(name_));
+      return true;
+    }
+    if (!enter(notice::update_step_test(name_))) return false;
+    const Status tested = test_host();
+    if (tested) return true;
+    if (!record_.faults.contains(kTestFault)) {
+      return fail({notice::update_test_failed(name_, tested.error().message)});
+    }
+    result_.notices.push_back(notice::update_test_tolerated(name_));
+    return true;
   }
 
   bool undrain() {

@@ -37,6 +37,14 @@ std::vector<Notice> n1_unready(const Notice& cause) {
   return {notice::update_node_not_ready("n1", cause)};
 }
 
+TEST_CASE("update: only a release with the test guest is asked to run it") {
+  StatusReport status = sound_cluster(3, 2);
+  status.nodes[0].feature_level = 3;
+  status.nodes[1].feature_level = 4;
+  CHECK_FALSE(has_test_guest(json_of(status), "n1"));
+  CHECK(has_test_guest(json_of(status), "n2"));
+}
+
 TEST_CASE("update: the other nodes must keep their quorum, even with force") {
   const Outage forced{.node = "n1", .members = {"n2"}, .force = true};
   StatusReport status = sound_cluster(3, 2);
