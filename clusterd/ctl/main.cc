@@ -11,6 +11,7 @@
 #include "clusterd/ctl/cluster/credentials.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/command.h"
+#include "clusterd/ctl/core/outdated_note.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/drill/drill.h"
 #include "clusterd/ctl/import/import.h"
@@ -193,7 +194,8 @@ bool only_prints(const CLI::App& command) {
 
 // Returns the commands that `word` resembles most. It searches the subcommands of `parent`, then
 // theirs, as for `drain`, and then the commands beside `parent`, as for `vm wait`. A command that
-// changes something is returned only if `word` is its exact name (decision 0144).
+// changes something is returned only if `word` is its exact name
+// (docs/design/interfaces.md#output).
 std::vector<std::string> similar_commands(const CLI::App& parent, const std::string& word) {
   for (const auto& [tried, equivalent] : kEquivalentCommands) {
     if (tried == invocation(parent) + " " + word) return {std::string(equivalent)};
@@ -340,10 +342,12 @@ int run(int argc, char** argv) {
   }
   if (on_host->count() != 0) options.host.clear();
   try {
-    if (!options.host.empty()) {
-      return run_against_host(options, *selected, parsed_path(app), arguments);
-    }
-    return run_audited(options, *selected, parsed_path(app));
+    watch_for_outdated(options.host);
+    const int code = options.host.empty()
+                         ? run_audited(options, *selected, parsed_path(app))
+                         : run_against_host(options, *selected, parsed_path(app), arguments);
+    print_outdated_note();
+    return code;
   } catch (const Json::exception&) {
     // The commands parse replies and read their keys without checks of their own.
     return reject(options, notice::ctl_reply_unreadable());

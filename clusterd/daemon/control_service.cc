@@ -69,6 +69,16 @@ Status ControlService::start() {
 
 void ControlService::reply(ClientId client, const ControlReply& reply) {
   audit_.finish(client, reply);
+  std::unique_lock<std::mutex> lock(mutex_);
+  const auto mark = outdated_marks_.extract(client);
+  lock.unlock();
+  if (!mark) return deliver(client, reply);
+  ControlReply marked = reply;
+  marked.notices.push_back(mark.mapped());
+  deliver(client, marked);
+}
+
+void ControlService::deliver(ClientId client, const ControlReply& reply) {
   if (client >= kFirstWebhookClient) return hooks_.reply_to_webhook(client, reply);
   if (client < kFirstSubmittedClient) {
     return (client < kFirstPublicClient ? admin_ : public_).reply(client, reply);
@@ -179,6 +189,13 @@ void ControlService::execute(ClientId client, const Principal& principal, const 
     if (const auto* wanted = std::get_if<OpenConsole>(&request)) {
       const auto uid = lane.uid == kNoUid ? std::nullopt : std::optional(lane.uid);
       return hooks_.open_console(client, principal, uid, *wanted);
+    }
+    // serve_query() marks the replies to all other queries.
+    if (classify(request).kind == RequestKind::host_query) {
+      if (auto mark = hooks_.outdated()) {
+        const std::lock_guard<std::mutex> lock(mutex_);
+        outdated_marks_.insert_or_assign(client, std::move(*mark));
+      }
     }
     ClientRequest event{client, std::move(request), principal.name};
     if (!administers) event.authorized_for = state.config.version;

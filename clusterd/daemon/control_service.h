@@ -1,5 +1,6 @@
 // ControlService: the two control sockets, and the authorization and routing of the requests of
-// all front ends (decisions 0027 and 0105).
+// all front ends (docs/design/interfaces.md#the-control-socket and
+// docs/design/access.md#roles-and-credentials).
 //
 // Queries of the cluster state go to a worker thread for the client's role and never reach the main
 // loop. All other requests need at least the role operator, and are posted to the main loop.
@@ -35,6 +36,7 @@ class ControlService final : public Control, public RequestGateway {
     std::function<void(const std::string& line)> warn;                    // on the main loop
     std::function<void(ClientId, const ControlReply&)> reply_to_webhook;  // on the main loop
     std::function<const ClusterState&()> state;                           // on the main loop
+    std::function<std::optional<Notice>()> outdated;                      // on the main loop
     // On the main loop, for an authorized request. An HTTP client has no uid.
     std::function<void(ClientId, const Principal&, std::optional<uid_t>, const OpenConsole&)>
         open_console;
@@ -81,6 +83,7 @@ class ControlService final : public Control, public RequestGateway {
   void route(ClientId client, const Principal& principal, const Lane& lane, ControlRequest request);
   void execute(ClientId client, const Principal& principal, const Lane& lane,
                ControlRequest request);
+  void deliver(ClientId client, const ControlReply& reply);
   void deny(ClientId client, const Lane& lane, const Notice& reason);
   void on_gone(ClientId client, const Lane& lane, RequestKind kind);
   void log_rejection(const Lane& lane, control::ClientFault fault, const Notice& reason);
@@ -93,7 +96,8 @@ class ControlService final : public Control, public RequestGateway {
   std::atomic<std::size_t> posted_ = 0;  // events that the main loop has not consumed yet
   std::array<LogLimiter, kRoles> log_limiters_;
   credentials::AccessDirectory directory_;
-  std::mutex mutex_;  // guards the next two
+  std::mutex mutex_;                           // guards the next three
+  std::map<ClientId, Notice> outdated_marks_;  // for the replies to open queries about the host
   std::map<ClientId, Submitted> submitted_;
   std::uint64_t submissions_ = 0;
   control::ControlServer admin_;

@@ -48,6 +48,7 @@
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/vm_data_workers.h"
 #include "clusterd/daemon/web_frontend.h"
+#include "clusterd/engine/admin/status/outdated.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/lifecycle/fence_exit.h"
@@ -444,7 +445,8 @@ void Daemon::keep_configuration(const ClusterState& state) {
   if (versions_->update(state)) audit_->set_configuration(state.config);
 }
 
-// The heuristic of a quorum device tests this file when the ring splits (decision 0125).
+// The heuristic of a quorum device tests this file when the ring splits
+// (docs/design/fencing.md#two-hosts).
 void Daemon::publish_split_rank(const ClusterState& state) {
   const bool yields = yields_split(state, driver_->controller().self().node);
   if (std::exchange(yields_split_, yields) == yields) return;
@@ -495,6 +497,10 @@ void Daemon::make_control() {
   hooks.consume = [this](Event event) { consume(std::move(event)); };
   hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
   hooks.state = [this]() -> const ClusterState& { return driver_->controller().state(); };
+  hooks.outdated = [this] {
+    const Controller& controller = driver_->controller();
+    return outdated_notice(controller.state(), with_daemon_facts(controller.local_view()));
+  };
   hooks.reply_to_webhook = std::bind_front(&web::AlertWebhook::reply, &alerts_);
   hooks.open_console = [this](const auto&... arguments) { consoles_->open(arguments...); };
   control_ = std::make_unique<ControlService>(loop_, *metrics_, *audit_, settings_.run_dir,

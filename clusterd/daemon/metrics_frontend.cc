@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/daemon/stopwatch.h"
+#include "clusterd/engine/admin/status/outdated.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/runtime/metrics_collector.h"
 
@@ -34,7 +35,9 @@ void MetricsFrontend::publish_gauges(const StateCache::Source& copy, ReserveWatc
   MetricsSnapshot snapshot = snapshot_of(copy.state, copy.local, copy.now, reserve);
   snapshot.recording = recording_;
   metrics_.publish(std::move(snapshot));
-  metrics_.publish_replicas(report_replicas(copy.state, copy.local, copy.now));
+  metrics_.publish_replicas(is_current(copy.local)
+                                ? report_replicas(copy.state, copy.local, copy.now)
+                                : std::vector<ReplicaReport>());
 }
 
 }  // namespace clusterd::node_daemon

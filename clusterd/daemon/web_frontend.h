@@ -8,7 +8,9 @@
 #include <utility>
 
 #include "clusterd/daemon/http_listener.h"
+#include "clusterd/daemon/load_api.h"
 #include "clusterd/daemon/point_api.h"
+#include "clusterd/engine/admin/status/outdated.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/os/worker.h"
 #include "clusterd/runtime/state_cache.h"
@@ -46,11 +48,16 @@ class WebFrontend {
   http::HttpServerOptions with_points(http::HttpServerOptions options) {
     options.get_later = [this, others = options.get_later](const HttpRequest& request,
                                                            const PostHandler::Respond& respond) {
-      if (!PointApi::serves(request.path)) return others && others(request, respond);
+      if (!PointApi::serves(request.path) && !LoadApi::serves(request.path)) return false;
       bool has_state = false;
       cache_->read([&](const StateCache::Source& source, ReserveWatch&) {
         has_state = true;
-        points_.get(request, source.state, source.local.active, respond);
+        const auto respond_marked =
+            [respond, mark = outdated_notice(source.state, source.local)](HttpResponse response) {
+              respond(web::with_outdated_mark(std::move(response), mark));
+            };
+        if (others && others(request, respond_marked)) return;
+        points_.get(request, source.state, is_current(source.local), respond_marked);
       });
       if (!has_state) respond(web::api_error(503, notice::request_node_unavailable()));
       return true;

@@ -7,6 +7,7 @@
 #include "clusterd/codec/validate.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/status/outdated.h"
 #include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -40,8 +41,9 @@ ControlReply report_reply(const Report& report, bool binary) {
 
 ControlReply explain_reply(const ExplainVm& request, const ClusterState& state,
                            const LocalView& local, ClusterTime now) {
-  const auto report = explain_vm(state, local, request.name, now);
+  auto report = explain_vm(state, local, request.name, local.active ? now : state.time);
   if (!report) return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
+  if (!local.active) withhold_conclusions(local, *report);
   return payload_reply(explanation_json(*report, state.config));
 }
 
@@ -137,34 +139,16 @@ ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, 
   return payload_reply(history_json(wanted, old.value(), recent));
 }
 
-// These queries report a result, such as "no changes" or "a failover would work", that their reply
-// cannot mark as outdated. A forecast remains available without quorum, which it takes into
-// account.
-std::optional<Notice> stale_query_blocker(const ControlRequest& request, const ClusterState& state,
-                                          const LocalView& local) {
-  const bool outdated = std::holds_alternative<WhatIf>(request)
-                            ? local.ring_stalled
-                            : (std::holds_alternative<CheckPlan>(request) ||
-                               std::holds_alternative<ApplyConfiguration>(request)) &&
-                                  !local.active && state.cluster != ClusterId{};
-  if (!outdated) return std::nullopt;
-  return local.waiting.value_or(notice::request_node_unavailable());
+// Returns whether the whole reply is a conclusion, such as "no changes" or "a failover would work",
+// so that an outdated node has no reply. A change can be reviewed before `init`.
+bool needs_current_state(const ControlRequest& request, const ClusterState& state) {
+  if (std::holds_alternative<ApplyConfiguration>(request)) return state.cluster != ClusterId{};
+  return std::holds_alternative<WhatIf>(request) || std::holds_alternative<CheckPlan>(request);
 }
 
-}  // namespace
-
-ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
-                         const LocalView& local, ClusterTime now, ReserveWatch& reserve,
-                         Archive* archive, ScratchState* scratch) {
-  if (const auto problem = validate(request)) {
-    // A dry run fails with the same code as the change itself.
-    const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
-    return {dry_run ? ReplyCode::rejected : ReplyCode::usage,
-            {notice::control_request_invalid(*problem)}};
-  }
-  if (auto cause = stale_query_blocker(request, state, local)) {
-    return {ReplyCode::unavailable, {std::move(*cause)}};
-  }
+ControlReply reply_from_state(const ControlRequest& request, const ClusterState& state,
+                              const LocalView& local, ClusterTime now, ReserveWatch& reserve,
+                              Archive* archive, ScratchState* scratch) {
   return std::visit(
       overloaded{
           [&](const GetStatus& query) { return status_reply(query, state, local, now, reserve); },
@@ -174,7 +158,9 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
           [&](const GetFailovers& query) {
             return payload_reply(failovers_json(state, query.id, local.detection));
           },
-          [&](const GetTasks& query) { return tasks_reply(query, state, local, now); },
+          [&](const GetTasks& query) {
+            return tasks_reply(query, state, local, local.active ? now : state.time);
+          },
           [&](const GetSnapshots& query) {
             const auto vm = vm_by_name(state, query.vm);
             if (!vm && !query.vm.empty()) {
@@ -206,6 +192,32 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return ControlReply{ReplyCode::usage, {notice::query_not_read_only()}};
           }},
       request);
+}
+
+}  // namespace
+
+ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
+                         const LocalView& local, ClusterTime now, ReserveWatch& reserve,
+                         Archive* archive, ScratchState* scratch) {
+  if (const auto problem = validate(request)) {
+    // A dry run fails with the same code as the change itself.
+    const bool dry_run = std::holds_alternative<ApplyConfiguration>(request);
+    return {dry_run ? ReplyCode::rejected : ReplyCode::usage,
+            {notice::control_request_invalid(*problem)}};
+  }
+  const std::optional<Notice> outdated = outdated_notice(state, local);
+  if (!outdated) return reply_from_state(request, state, local, now, reserve, archive, scratch);
+  ControlReply reply{ReplyCode::unavailable,
+                     {local.waiting.value_or(notice::request_node_unavailable())}};
+  if (!needs_current_state(request, state)) {
+    reply = reply_from_state(request, state, as_reported(local), now, reserve, archive, scratch);
+  }
+  // The other nodes may have declared the VM since.
+  if (!reply.notices.empty() && reply.notices.front() == notice::unknown_vm) {
+    reply = {ReplyCode::unavailable, {notice::request_node_unavailable()}};
+  }
+  reply.notices.push_back(*outdated);
+  return reply;
 }
 
 }  // namespace clusterd

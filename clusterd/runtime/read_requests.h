@@ -12,6 +12,9 @@ namespace clusterd {
 // Validates a request of RequestKind::state_query and returns its reply, for both clusterctl and
 // the HTTP API. The caller must have checked the permission. With an `archive`, a history query
 // includes older events and may block on the disk. `scratch` is passed to review().
+//
+// An outdated node marks every reply (codec/outdated_mark.h). It returns ReplyCode::unavailable for
+// a forecast, a check or a review, and for a VM or a task that it does not know.
 [[nodiscard]] ControlReply serve_query(const ControlRequest& request, const ClusterState& state,
                                        const LocalView& local, ClusterTime now,
                                        ReserveWatch& reserve, Archive* archive = nullptr,

@@ -31,9 +31,10 @@ StatusReport reported_status(const ClusterState& state, const LocalView& local, 
     std::ranges::move(group.alarms, std::back_inserter(into));
   }
   report.alarms = std::move(raised);
-  // These were made for another extent, and end no later than the newest of their problem.
+  // These were made for another extent, and end no later than the newest of their problem. An
+  // outdated node does not know whether a problem of the cluster has ended.
   std::erase_if(report.acknowledged, [&](const AcknowledgedProblem& one) {
-    return one.alarms.empty() && covered.contains(one.record.problem);
+    return one.alarms.empty() && (!local.active || covered.contains(one.record.problem));
   });
   return report;
 }

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/codec/outdated_mark.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/requests.h"
@@ -206,6 +207,11 @@ HttpResponse api_response(const HttpRequest& request, ControlReply reply) {
     return route.select(ReplyJson::parse(reply.payload), Arguments(*parameters).text("name"));
   }
   return {200, "application/json", std::move(reply.payload)};
+}
+
+HttpResponse with_outdated_mark(HttpResponse response, const std::optional<Notice>& mark) {
+  response.body = with_outdated_key(std::move(response.body), mark);
+  return response;
 }
 
 HttpResponse json_response(int status, const nlohmann::json& body) {

@@ -67,6 +67,10 @@ struct Route {
 // Returns the response to `request` from the daemon's reply to api_request(request).
 [[nodiscard]] HttpResponse api_response(const HttpRequest& request, ControlReply reply);
 
+// Returns the JSON response of an outdated node with `mark` as the key `outdated`.
+[[nodiscard]] HttpResponse with_outdated_mark(HttpResponse response,
+                                              const std::optional<Notice>& mark);
+
 // Returns a response with this body. Invalid UTF-8 is replaced.
 [[nodiscard]] HttpResponse json_response(int status, const nlohmann::json& body);
 

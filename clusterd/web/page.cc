@@ -11,6 +11,7 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/codec/outdated_mark.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/web.h"
@@ -182,6 +183,12 @@ Json selected_history(const Selection& selection, const std::string& now, std::s
   return {{"events", events}, {"empty", events.empty()}, {"more", more}};
 }
 
+// Returns the time up to which the status shows what has happened.
+std::string known_until(const Json& status) {
+  return status.contains("outdated") ? text_at(status.at("outdated").at("args"), "as_of")
+                                     : text_at(status.at("cluster"), "time");
+}
+
 // Each of the following functions adds the variables of one section of the navigation to `view`.
 
 void add_overview(const Json& status, const Selection&, const Query& query, Json& view) {
@@ -191,9 +198,11 @@ void add_overview(const Json& status, const Selection&, const Query& query, Json
   if (!problems.is_null()) entries += problems.at("groups").size();
   view["problems"] = problems;
   view["glance"] = glance_view(status, Json::parse(query(GetStorage{}).payload));
-  const Json failovers = failovers_view(Json::parse(query(GetFailovers{}).payload),
-                                        text_at(status.at("cluster"), "time"));
+  const Json failovers =
+      failovers_view(Json::parse(query(GetFailovers{}).payload), known_until(status));
   view["last_failover"] = failovers.empty() ? Json() : failovers.front();
+  // These summaries would show work as in progress that may have ended.
+  if (status.contains("outdated")) view["glance"]["tasks"] = view["last_failover"] = nullptr;
   // Several problems need the room.
   if (entries <= 1) {
     view["history"] = selected_history({.hours = 0}, "", kOverviewEvents, query);
@@ -250,7 +259,7 @@ void add_events(const Json& status, const Selection& selection, const Query& que
   view["internal"] = selection.internal;
   view["history"] = selected_history(selection, now, kMaxPageEvents, query);
   const Json failovers = Json::parse(query(GetFailovers{}).payload);
-  view["failovers"] = failovers_view(failovers, now);
+  view["failovers"] = failovers_view(failovers, known_until(status));
   const Json& detection = failovers.at("detection_ms");
   view["detection"] = detection.is_null() ? "" : duration_text(detection);
 }
@@ -397,15 +406,17 @@ bool Page::shows_status(const std::string& path) {
 }
 
 HttpResponse Page::get(const HttpRequest& request, const Query& query) {
-  const ControlReply reply = query(GetStatus{});
+  ControlReply reply = query(GetStatus{});
   if (reply.payload.empty()) {
     return {503, "text/plain; charset=utf-8", render(rejection_of(reply)) + "\n"};
   }
-  const Json status = Json::parse(reply.payload);
+  const std::optional<Notice> mark = outdated_mark_of(reply);
+  const Json status = Json::parse(with_outdated_key(std::move(reply.payload), mark));
   const Json& cluster = status.at("cluster");
   const std::string cluster_name = cluster.at("name");
   Json view;
   view["served_by"] = node_;
+  if (mark) view["outdated_page"] = rejection_view(*mark);
   view["with_actions"] = with_actions_;
   view["other_nodes"] = other_nodes(status, node_);
   view["time"] = clock_of(text_at(cluster, "time"));

@@ -9,6 +9,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_schemas.h"
+#include "clusterd/codec/outdated_mark.h"
 #include "clusterd/web/actions.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
@@ -77,9 +78,24 @@ nlohmann::ordered_json openapi_operation(const Action& action) {
   return operation;
 }
 
+// Adds the optional key `outdated` to the schemas of errors and of the responses to queries.
+void describe_outdated_key(nlohmann::ordered_json& document) {
+  using Pointer = nlohmann::ordered_json::json_pointer;
+  const Pointer body("/get/responses/200/content/application~1json/schema/$ref");
+  std::set<std::string> schemas{"#/components/schemas/Error"};
+  for (const auto& path : document.at("paths")) {
+    if (path.contains(body)) schemas.insert(path.at(body).get<std::string>());
+  }
+  for (const std::string& schema : schemas) {
+    document.at(Pointer(schema.substr(1))).at("properties")["outdated"] = {
+        {"$ref", "#/components/schemas/Notice"}};
+  }
+}
+
 std::string openapi_document() {
   auto document = nlohmann::ordered_json::parse(asset("openapi.json"));
   document.at("components").at("schemas").update(nlohmann::ordered_json::parse(api_schemas()));
+  describe_outdated_key(document);
   for (const Action& action : actions()) {
     document["paths"][action.route.path]["post"] = openapi_operation(action);
   }
@@ -109,7 +125,10 @@ HttpResponse Site::get(const HttpRequest& request) {
   }
   return std::visit(overloaded{[](const HttpResponse& error) { return error; },
                                [&](const ControlRequest& query) {
-                                 return api_response(request, take_snapshot_()(query));
+                                 ControlReply reply = take_snapshot_()(query);
+                                 const auto mark = outdated_mark_of(reply);
+                                 return with_outdated_mark(api_response(request, std::move(reply)),
+                                                           mark);
                                }},
                     api_request(request));
 }
@@ -142,6 +161,9 @@ std::string Site::events_after(std::uint64_t& seen) {
   for (const auto& event : history.at("events")) {
     seen = event.at("sequence");
     text += fmt::format("event: history\nid: {}\ndata: {}\n\n", seen, event.dump());
+  }
+  if (const auto mark = outdated_mark_of(reply)) {
+    text += fmt::format("event: outdated\ndata: {}\n\n", with_outdated_key("{}", mark));
   }
   return text;
 }

@@ -21,8 +21,9 @@ Tone replica_tone(const Json& replica) {
 Json replica_view(const Json& replica) {
   Json view = replica;
   view["tone"] = css_class(replica_tone(replica));
-  view["age"] =
-      replica.at("age_ms").is_null() ? "none" : duration_text(replica.at("age_ms")) + " old";
+  const Json& age = replica.at("age_ms");
+  const bool is_unknown = replica.at("state") == yaml_value(ReplicaCondition::unknown);
+  view["age"] = !age.is_null() ? duration_text(age) + " old" : is_unknown ? "unknown" : "none";
   view["bytes"] = format_size(replica.at("bytes_sent"));
   return view;
 }
@@ -46,7 +47,12 @@ Json plan_test_view(const Json& plan) {
           {"reason", plan.at("test_reason")}};
 }
 
-std::string plan_role_text(const Json& plan) {
+std::string plan_role_text(const Json& status, const Json& plan) {
+  if (status.at("cluster").at("synced") == false) {
+    return fmt::format("was last known to {} site {}, with an RPO of {}",
+                       plan.at("role") == "owner" ? "run here, with its standby at" : "run at",
+                       text_at(plan, "peer"), duration_text(plan.at("rpo_ms")));
+  }
   return fmt::format("{} site {}, with an RPO of {}",
                      plan.at("role") != "owner" ? "is on standby here and owned by"
                      : plan.at("peer_reachable") == true
@@ -55,7 +61,7 @@ std::string plan_role_text(const Json& plan) {
                      text_at(plan, "peer"), duration_text(plan.at("rpo_ms")));
 }
 
-Json recovery_plan_view(const Json& plan) {
+Json recovery_plan_view(const Json& status, const Json& plan) {
   std::vector<Json> replicas(plan.at("vms").begin(), plan.at("vms").end());
   std::stable_sort(replicas.begin(), replicas.end(),
                    [](const Json& a, const Json& b) { return replica_tone(a) < replica_tone(b); });
@@ -75,7 +81,7 @@ Json recovery_plan_view(const Json& plan) {
           {"role", plan.at("role")},
           {"state", plan.at("state")},
           {"tone", css_class(errors.empty() ? replica_tone(plan) : Tone::bad)},
-          {"text", plan_role_text(plan)},
+          {"text", plan_role_text(status, plan)},
           {"operation", plan.at("operation")},
           {"plan_errors", errors},
           {"test", plan_test_view(plan)},
@@ -91,7 +97,7 @@ Json vm_replica_view(const Json& status, const std::string& name) {
       if (replica.at("name") != name) continue;
       Json view = replica_view(replica);
       view["plan"] = plan.at("name");
-      view["text"] = plan_role_text(plan);
+      view["text"] = plan_role_text(status, plan);
       return view;
     }
   }
@@ -114,7 +120,9 @@ Json disaster_recovery_view(const Json& status) {
                                                   : "is unreachable";
   }
   Json plans = Json::array();
-  for (const Json& plan : recovery.at("plans")) plans.push_back(recovery_plan_view(plan));
+  for (const Json& plan : recovery.at("plans")) {
+    plans.push_back(recovery_plan_view(status, plan));
+  }
   return {{"sites", sites}, {"plans", plans}};
 }
 

@@ -4,7 +4,7 @@
   layers.py [ROOT]      prints each violation as `file:line: rule: message`; exits with 1 if any
   layers.py --selftest  checks that one example of each kind of violation is detected
 
-docs/explanation/architecture.md explains the layers.
+docs/design/architecture.md explains the layers.
 """
 
 import ast
@@ -69,7 +69,8 @@ LAYERS = {
                              ["cctz/", "gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
     "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
-    "clusterd/web": Layer(EDGE + ["clusterd/codec/json_schemas.h"], ["kainjow/", "nlohmann/"]),
+    "clusterd/web": Layer(EDGE + ["clusterd/codec/outdated_mark.h",
+                                  "clusterd/codec/json_schemas.h"], ["kainjow/", "nlohmann/"]),
     "clusterd/os": Layer(EDGE, system=True),
     "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),
     "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),

@@ -212,8 +212,11 @@ async function withoutQuorum(browser) {
     const page = await openPage(browser, origin, "/nodes?down=n3");
     assert.equal(await page.locator("main .ok").count(), 0, "an element is shown as healthy");
     assert.equal(await page.locator("#node-n1").getAttribute("data-state"), "unknown");
-    assert.equal(await page.locator("#reserve .pip.have").count(), 0);
-    assert.equal(await page.locator("#reserve [data-limit=quorum]").count(), 1);
+    assert.equal(await page.locator("#reserve").count(), 0);
+    assert.equal(await page.locator("#what-if [data-code=request_node_unavailable]").count(), 1);
+    await page.locator("#live.on").waitFor({ state: "attached" });
+    const label = (live) => getComputedStyle(live, "::before").content;
+    assert.equal(await page.locator("#live").evaluate(label), "none");
     assert.deepEqual(await violations(page), []);
     await picture(page, "alone-light");
     for (const path of ["/", "/vms", "/storage", "/nodes/n1", "/nodes/n2", "/vms/db2"]) {
@@ -224,6 +227,20 @@ async function withoutQuorum(browser) {
     assert.equal(await page.locator("#vm .state").getAttribute("data-state"), "unknown");
     await page.finish();
     console.log("alone: without quorum no node or VM is shown as healthy");
+  });
+  await serving("alone-in-outage", async (origin) => {
+    const page = await openPage(browser, origin);
+    const sections = await page.locator("header nav a:not([href^='/runbooks'])")
+      .evaluateAll((links) => links.map((link) => link.pathname));
+    for (const path of [...sections, "/vms/db3", "/vms/shop1", "/nodes/n1"]) {
+      await page.goto(origin + path);
+      assert.ok(await page.locator("#outdated").isVisible(), `${path} is not marked`);
+      assert.equal(await page.locator("main [data-code^=alarm_]").count(), 0, path);
+      await checkLayout(page, path);
+      await picture(page, `outdated${path.replaceAll("/", "-")}`, { fullPage: true });
+    }
+    await page.finish();
+    console.log("alone: every page is marked as outdated, and has no alarm about the cluster");
   });
 }
 
@@ -277,8 +294,8 @@ async function detectionTime(browser) {
   await serving("large", async (origin) => {
     const page = await openPage(browser, origin, "/events");
     const headline = await page.locator("#failovers h3").innerText();
-    // states.cc: detection takes 2.2 s, and the last VM runs 5.3 s after the new ring.
-    assert.deepEqual(headline.match(/[\d.]+(?= s\b)/g).map(Number), [7.5, 2.2], headline);
+    // states.cc: detection takes 2.2 s, and the last guest answers 20.3 s after the new ring.
+    assert.deepEqual(headline.match(/[\d.]+(?= s\b)/g).map(Number), [22.5, 2.2], headline);
     await page.setViewportSize(PHONE);
     await checkLayout(page, "large, narrow");
     await page.finish();

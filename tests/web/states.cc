@@ -269,6 +269,7 @@ ClusterState large() {
     recovery.to = cluster.node_id("n26");
     recovery.planned = record.ring + Duration(520);
     recovery.active = record.ring + Duration(900 + 11 * ++number);
+    recovery.guest = {RecoveryState::healthy, {}, *recovery.active + Duration(15'000)};
     add_event(state, 59'100 - 11 * number, EventKind::vm_running,
               notice::vm_running(vm.name, "n26"));
     if (number % 90 != 0) continue;
@@ -348,6 +349,7 @@ int main(int count, char** arguments) {
       {"pairs", pairs},
       {"large", large},
       {"alone", healthy},
+      {"alone-in-outage", [&] { return outage(local); }},
       {"guest", [&] { return with_guest(healthy(), local); }},
       {"standby", [&] { return standby(local); }}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
@@ -358,5 +360,6 @@ int main(int count, char** arguments) {
     return 2;
   }
   ClusterState state = wanted->second();
-  return serve(std::move(state), local, wanted->first == "alone", count > 2 ? arguments[2] : "0");
+  return serve(std::move(state), local, wanted->first.starts_with("alone"),
+               count > 2 ? arguments[2] : "0");
 }

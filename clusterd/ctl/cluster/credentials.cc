@@ -103,8 +103,7 @@ std::string format_credentials(const Json& list, const std::string& noun) {
                one.at("expired").get<bool>() ? "expired" : or_dash(field(one, "expires")),
                field(one, "created"), field(one, "created_by")});
   }
-  return outdated_note(list.at("synced").get<bool>(), false) +
-         (table.empty() ? "No " + noun + "s\n" : table.str());
+  return table.empty() ? "No " + noun + "s\n" : table.str();
 }
 
 Command credential_command(CredentialKind kind, const char* help, const char* create_help) {

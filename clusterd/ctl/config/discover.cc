@@ -31,6 +31,7 @@ std::string format_discovery(const StatusReport& status) {
     vms.add({vm.name, vm.node, format_size(vm.size.memory), std::to_string(vm.size.vcpus),
              or_dash(vm.os)});
   }
+  if (!status.synced) return vms.empty() ? "No undeclared VM is known\n" : vms.str();
   const std::string text =
       vms.empty() ? "All running VMs are declared\n"
                   : vms.str() +

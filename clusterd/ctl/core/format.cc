@@ -6,6 +6,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/notices/protection.h"
+#include "clusterd/notices/reserve.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -30,6 +31,10 @@ std::string format_reserve_limit(const ReserveReport& reserve, bool verbose) {
   for (const auto& [down, vm] : reserve.blocking) {
     text += fmt::format("  without {}: {}\n", joined(down),
                         vm.empty() ? "not every VM is known to fit" : "no node can run " + vm);
+  }
+  if (const auto& [host, per_vm] = reserve.margin; per_vm != 0) {
+    const auto kept = host == 0 ? std::nullopt : std::optional(Bytes{host});
+    text += "  " + render(notice::reserve_keeps_margin(Bytes{per_vm}, kept)) + "\n";
   }
   return text;
 }
@@ -74,14 +79,13 @@ std::string colourize(std::string_view text, Colour colour, bool enabled) {
   return fmt::format("\033[{}m{}\033[0m", code, text);
 }
 
-std::string outdated_note(bool synced, bool colour) {
-  const std::string label = colourize("This node is not synced", Colour::yellow, colour);
-  return synced ? "" : label + ": the following information may be outdated\n";
-}
-
 std::string format_reserve(std::string_view label, const std::optional<ReserveReport>& reserve,
                            bool colour, bool verbose) {
   if (!reserve) return "";
+  if (reserve->checking) {
+    return fmt::format("{}: {}\n", label,
+                       colourize(render(*reserve->checking), Colour::yellow, colour));
+  }
   const bool too_few_hosts = reserve->tolerated < reserve->required;
   const Colour ok = reserve->power_loss.empty() ? Colour::green : Colour::yellow;
   std::string text = fmt::format(

@@ -45,9 +45,6 @@ enum class Colour : std::uint8_t { green, yellow, red };
 // Wraps the text in terminal escape sequences if `enabled` is true.
 [[nodiscard]] std::string colourize(std::string_view text, Colour colour, bool enabled);
 
-// Returns a warning line unless the reporting node is `synced`.
-[[nodiscard]] std::string outdated_note(bool synced, bool colour);
-
 // Describes how many node failures the cluster tolerates, in lines of which the first begins with
 // `label`. Only with `verbose` does it explain the requirements that are met. Returns an empty
 // string without a `reserve`.

@@ -10,6 +10,8 @@
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/outdated_mark.h"
+#include "clusterd/ctl/core/outdated_note.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/reached.h"
 #include "clusterd/ctl/core/remote.h"
@@ -94,6 +96,10 @@ ControlReply send_to_local_daemon(const Options& options, const ControlRequest& 
   return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};
 }
 
+void print_json_line(std::string text) {
+  print_text(with_outdated_key(std::move(text), latest_outdated_mark()) + "\n");
+}
+
 template <class T>
 std::variant<T, ControlReply> fetch_decoded(const Options& options, const ControlRequest& request) {
   const ControlReply reply = send_request(options, request);
@@ -112,11 +118,11 @@ void print_text(std::string_view text) {
 void print_json(const Json& json) {
   std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
   if (needs_escaping(text)) text = json.dump(-1, ' ', true, Json::error_handler_t::replace);
-  print_text(text + "\n");
+  print_json_line(std::move(text));
 }
 
 void print_json_text(const std::string& text) {
-  needs_escaping(text) ? print_json(Json::parse(text)) : print_text(text + "\n");
+  needs_escaping(text) ? print_json(Json::parse(text)) : print_json_line(text);
 }
 
 void print_progress(const Options& options, const Notice& progress) {
@@ -134,6 +140,8 @@ ControlReply send_request(const Options& options, const ControlRequest& request,
   ControlReply reply = options.host.empty()
                            ? send_to_local_daemon(options, request, on_progress)
                            : relay_request(options, request, on_progress != nullptr);
+  // A record for the audit trail follows the command's own requests, and must not end their mark.
+  if (!std::holds_alternative<ReportAction>(request)) take_outdated_mark(options.host, reply);
   if (is_already_reached(options, request, reply)) reply.code = ReplyCode::done;
   return reply;
 }

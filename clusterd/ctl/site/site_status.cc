@@ -11,6 +11,7 @@
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/site/site.h"
+#include "clusterd/ctl/status/recovery_text.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_status.h"
 
@@ -106,7 +107,7 @@ int show_site_status(const Options& options, const std::string& name) {
     print_json(json_of(status.disaster_recovery));
     return 0;
   }
-  print_text(outdated_note(status.synced, options.terminal));
+  print_text(format_recoveries(status, options.terminal));
   print_text(format_disaster_recovery(status.disaster_recovery, options.terminal));
   return 0;
 }
@@ -116,7 +117,9 @@ int show_site_status(const Options& options, const std::string& name) {
 std::string format_disaster_recovery(const DisasterRecoveryReport& recovery, bool colour) {
   Table sites({"SITE", "REACHABLE", "PAIRED UNTIL"});
   for (const PeerSiteReport& site : recovery.sites) {
-    sites.add({site.name, site.reachable ? "yes" : "no",
+    // Only an outdated node has no reason for a site that it does not report as reachable.
+    const char* otherwise = site.reason ? "no" : "unknown";
+    sites.add({site.name, site.reachable ? "yes" : otherwise,
                site.certificate_expires ? format_time(*site.certificate_expires) : "not paired"});
   }
   Table plans({"PLAN", "ROLE", "OTHER SITE", "GENERATION", "STATE", "RPO", "OPERATION", "TEST"});
@@ -148,6 +151,10 @@ std::string format_plan_summaries(const StatusReport& status, bool colour) {
     if (site.is_new) text += colourize(render(site.reason), Colour::yellow, colour) + "\n";
   }
   for (const RecoveryPlanReport& plan : status.disaster_recovery.plans) {
+    if (!status.synced) {
+      text += fmt::format("Plan {}: unknown. See `clusterctl site status`\n", plan.name);
+      continue;
+    }
     const auto current = std::ranges::count(plan.vms, ReplicaCondition::ok, &ReplicaReport::state);
     const std::string share = fmt::format("{} of {}", current, count_of(plan.vms.size(), "VM"));
     text +=
@@ -180,7 +187,7 @@ std::string format_data_loss(const RecoveryPlanReport& plan, std::optional<Clust
   Table table({"VM", "RECOVERY POINT", "AGE", "DETAIL"});
   for (const ReplicaReport& vm : plan.vms) {
     const Duration age = vm.age.value_or(Duration(0));
-    if (!vm.newest && vm.state == ReplicaCondition::unknown) {
+    if (!vm.age && vm.state == ReplicaCondition::unknown) {
       table.add({vm.vm, "unknown", "-", "the receiving node has not reported its points"});
     } else if (!vm.newest) {
       table.add({vm.vm, "none", "-", "this VM cannot be recovered"});

@@ -30,7 +30,8 @@ std::string format_alarm_list(const StatusReport& status) {
     accepted.add({record.problem, format_time(record.until), record.by, record.reason,
                   summarize_alarms(alarms)});
   }
-  return outdated_note(status.synced, false) + (raised.empty() ? "No alarms\n" : raised.str()) +
+  const char* none = status.synced ? "No alarms\n" : "The alarms of the cluster are unknown\n";
+  return (raised.empty() ? none : raised.str()) +
          (accepted.empty() ? "" : "\nAcknowledged:\n" + accepted.str());
 }
 

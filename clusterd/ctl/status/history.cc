@@ -7,6 +7,7 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
+#include "clusterd/ctl/core/outdated_note.h"
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -55,6 +56,7 @@ ControlReply print_history(const Options& options, GetHistory& query, bool skip_
 // Prints new events until a signal ends the program, also across a restart of the daemon.
 int follow_history(const Options& options, GetHistory query) {
   query.newest = 0;
+  print_outdated_note();
   for (bool connected = true;;) {
     std::this_thread::sleep_for(std::chrono::seconds(1));
     const ControlReply reply = print_history(options, query, true);
@@ -62,6 +64,7 @@ int follow_history(const Options& options, GetHistory query) {
     if (!done && reply.code != ReplyCode::unavailable) return finish(options, reply);
     if (!done && connected) print_error(render(notice::ctl_history_interrupted(reply.notices)));
     connected = done;
+    print_outdated_note();
   }
 }
 

@@ -18,6 +18,7 @@
 #include "clusterd/ctl/site/site_status.h"
 #include "clusterd/ctl/status/alarm_text.h"
 #include "clusterd/ctl/status/proofs.h"
+#include "clusterd/ctl/status/recovery_text.h"
 #include "clusterd/ctl/status/watch.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -34,6 +35,13 @@ std::string format_counts(const StatusReport& status, bool colour) {
   };
   const auto online = static_cast<std::size_t>(
       std::ranges::count(status.nodes, NodeStatus::online, &NodeReport::state));
+  if (!status.synced) {
+    const auto unreachable =
+        std::ranges::count(status.nodes, NodeStatus::unknown, &NodeReport::state);
+    return fmt::format("the state of {} and {} is unknown",
+                       count_of(static_cast<std::size_t>(unreachable), "node"),
+                       count_of(status.vms.size(), "VM"));
+  }
   std::size_t running = 0;
   std::size_t unknown = 0;
   bool lacks_vm = false;
@@ -64,7 +72,7 @@ std::string format_cluster_summary(const StatusReport& status, bool colour, bool
     text += fmt::format("Membership: epoch {}, coordinator {}, members {}\n", status.epoch,
                         or_dash(status.coordinator), joined(status.members, " "));
   }
-  text += outdated_note(status.synced, colour);
+  if (!status.synced) text += warning("Outdated") + ": the following are last known values\n";
   if (!blocker.empty()) text += fmt::format("{}: {}\n", warning("Blocked"), blocker);
   return text;
 }
@@ -73,7 +81,8 @@ std::string format_cluster_summary(const StatusReport& status, bool colour, bool
 std::string format_fence_methods(const NodeReport& node) {
   std::string text;
   for (const NodeReport::Device& device : node.fence_devices) {
-    const std::string state = device.verified ? "ok" : text_of(device.power);
+    const std::string unverified = device.checking ? "checking" : text_of(device.power);
+    const std::string state = device.verified ? "ok" : unverified;
     add_to_list(text, device.name + ":" + (device.fence_failed ? "failed" : state), " ");
     for (const std::string& other : device.unreachable_from) text += ",unreachable-from-" + other;
   }
@@ -266,7 +275,8 @@ std::string format_explanation(const Json& json) {
   }
   std::string events;
   for (const HistoryEvent& event : report.history) events += format_event_line(event);
-  return text + "\n" + table.str() + (events.empty() ? "" : "\n" + events);
+  if (!table.empty()) text += "\n" + table.str();
+  return text + (events.empty() ? "" : "\n" + events);
 }
 
 // Prints the selected VMs or nodes as a table, as JSON or as their declarations.
@@ -350,6 +360,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   if (const auto& violations = status.scheduling.violations; !violations.empty()) {
     text += "\n" + format_violations(violations);
   }
+  text += format_recoveries(status, colour);
   text += format_reserve("Reserve", status.reserve, colour, verbose);
   text += format_mirror_summary(status, colour);
   text += format_backup_summary(status, colour);

@@ -78,7 +78,6 @@ int show_tasks(const Options& options, std::optional<TaskId> id, bool all = fals
     print_json(json_of(list));
     return 0;
   }
-  print_text(outdated_note(list.synced, false));
   print_text(id ? format_task(list.tasks.at(0)) : format_task_list(list.tasks, all));
   return 0;
 }

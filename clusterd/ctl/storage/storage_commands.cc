@@ -72,7 +72,6 @@ int show_storage(const Options& options) {
   if (given_storage.unused) {
     std::erase_if(report.volumes, [](const VolumeReport& one) { return !one.used_by.empty(); });
   }
-  if (!report.synced && !options.json) print_error(render(notice::ctl_wait_state_outdated()));
   options.json ? print_json_text(to_json(report)) : print_text(kFormat(report));
   return 0;
 }

@@ -40,7 +40,6 @@ int list_snapshots(const Options& options) {
     print_json_text(to_json(report));
     return 0;
   }
-  if (!report.synced) print_error(render(notice::ctl_wait_state_outdated()));
   Table table({"VM", "SNAPSHOT", "TIME", "STATE", "CONSISTENCY", "BY", "DESCRIPTION"});
   std::string problems;
   for (const auto& [vm, snapshot, state, reason, later, reverted] : report.snapshots) {

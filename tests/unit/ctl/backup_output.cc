@@ -42,6 +42,7 @@ TEST_CASE("backup output: the summary warns only if an expected backup is missin
   const BackupStatus state = GENERATE(off, pending, no_policy, overdue, failing, lost, unknown);
   StatusReport status;
   status.backups.repositories.emplace_back();
+  status.synced = true;
   status.backups.vms.emplace_back().backup.state = state;
   ::unsetenv("NO_COLOR");
   const bool warns = format_backup_summary(status, true) != format_backup_summary(status, false);

@@ -221,12 +221,10 @@ TEST_CASE("metrics collector: without quorum a snapshot has no reserve and no ou
   const ClusterState& state = builder.state();
   const MetricsSnapshot snapshot =
       snapshot_of(state, {.group = {NodeId(1)}}, state.time, reserve_of(state, state.time));
-  CHECK(snapshot.reserve->tolerated == 0);
-  CHECK(snapshot.reserve->capacity_tolerated == 2);
-  CHECK(snapshot.reserve->limit == "quorum");
+  CHECK_FALSE(snapshot.reserve);
   CHECK(snapshot.nodes[1].state == NodeStatus::unknown);
   CHECK(snapshot.vms[0].state == VmStatus::unknown);
-  CHECK(snapshot.unprotected_vms.at("blocked") == 1);
+  CHECK(snapshot.unprotected_vms.at("blocked") == 0);
 }
 
 TEST_CASE("metrics collector: a snapshot contains nodes, VMs and unprotected VM counts") {

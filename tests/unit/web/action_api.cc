@@ -175,7 +175,8 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
   const std::unique_ptr<qb::MainLoop> loop_ = qb::MainLoop::create().value();
   StateCache cache_{*loop_,
                     [this] {
-                      return StateCache::Source{state_, {}, state_.time};
+                      const LocalView local{.quorate = true, .active = true};
+                      return StateCache::Source{state_, local, state_.time};
                     },
                     Duration(60'000)};
   web::Site site_{"n1", [this] { return cache_.responder(); }, true};

@@ -122,7 +122,7 @@ void check_shape(const Json& document, Json schema, const Json& value, const std
   }
   for (const auto& [key, one] : properties.items()) {
     INFO(path << "." << key << " is in the schema but not in the response");
-    CHECK(value.contains(key));
+    CHECK((value.contains(key) || key == "outdated"));
   }
 }
 
@@ -162,6 +162,24 @@ TEST_CASE("web: openapi.json and the reference list every state and every kind")
   check_values_documented<OperationKind>("Operation/properties/kind");
   check_values_documented<EventKind>("Event/properties/kind");
   check_values_documented<StartError>("StartError/properties/code");
+}
+
+TEST_CASE("web: every route of an outdated node has the key `outdated` of openapi.json") {
+  SiteFixture fixture;
+  fixture.synced = false;
+  const Json document = description();
+  for (const web::Route& route : web::routes()) {
+    INFO(route.path);
+    const bool predicts = route.path == std::string_view("/api/v1/what-if");
+    const auto query = predicts ? web::Parameters{{"down", "n2"}} : web::Parameters{};
+    const HttpResponse response = fixture.get(with_path_parameters(route.path), query);
+    const Json body = Json::parse(response.body);
+    CHECK(body.at("outdated").at("code") == "outdated");
+    CHECK(response.status == (predicts ? 503 : 200));
+    if (predicts) continue;
+    const Json& success = document.at("paths").at(route.path).at("get").at("responses").at("200");
+    check_shape(document, success.at("content").at("application/json").at("schema"), body, "");
+  }
 }
 
 TEST_CASE("web: openapi.json describes every route and every key of its response") {

@@ -5,6 +5,8 @@
 
 #include "clusterd/engine/admin/status/alarms.h"
 #include "clusterd/engine/admin/status/backup_status.h"
+#include "clusterd/engine/admin/status/outdated.h"
+#include "clusterd/engine/admin/status/pending_checks.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/measured_load.h"
@@ -16,11 +18,6 @@
 namespace clusterd {
 namespace {
 
-Notice stale_reason(const LocalView& local, std::string_view last) {
-  if (local.ring_stalled) return notice::stale_ring_stalled(last);
-  return local.quorate ? notice::stale_not_synced(last) : notice::stale_no_quorum(last);
-}
-
 // A member that is not synced is already reported with a state of its own.
 bool is_unconfirmed(const ClusterState& state, const LocalView& local, const std::string& name) {
   return std::ranges::any_of(local.unconfirmed, [&](NodeId id) {
@@ -31,36 +28,63 @@ bool is_unconfirmed(const ClusterState& state, const LocalView& local, const std
 void mark_if_stale(const LocalView& local, NodeReport& node) {
   const bool alive = node.state == NodeStatus::online || node.state == NodeStatus::joining ||
                      node.state == NodeStatus::maintenance || node.state == NodeStatus::daemon_down;
-  if (local.active || local.group.contains(node.id) || !alive) return;
-  node.reason = stale_reason(local, name_of(node.state));
+  const bool may_run_vms_twice =
+      node.state == NodeStatus::fenced_but_alive || node.state == NodeStatus::replaced;
+  if (local.active || may_run_vms_twice || (alive && local.group.contains(node.id))) return;
+  node.reason = last_known_reason(local, name_of(node.state));
   node.state = NodeStatus::unknown;
+}
+
+void add_coverage(const ClusterState& state, const Reserve* capacity, bool quorate,
+                  StatusReport& report) {
+  report.coverage = coverage_of(state, capacity, quorate);
+  report_backup_coverage(report);
+  report_replica_coverage(report);
+}
+
+// Reports the state at the time of its last entry. At any later time, deadlines would seem missed
+// that the other nodes may have kept.
+StatusReport report_last_known(const ClusterState& state, const LocalView& local,
+                               const Reserve* capacity) {
+  StatusReport report = report_status(state, local, state.time);
+  // The coverage counts what was protected while this node was still current.
+  LocalView then = local;
+  then.active = true;
+  report.backups = report_backups(state, true, state.time);
+  report.disaster_recovery = report_disaster_recovery(state, then, state.time);
+  add_coverage(state, capacity, true, report);
+  withhold_conclusions(local, report);
+  return report;
 }
 
 }  // namespace
 
 void mark_if_stale(const ClusterState& state, const LocalView& local, VmReport& vm) {
-  if (vm.node.empty() || (local.active && !is_unconfirmed(state, local, vm.node))) return;
-  if (vm.state == VmStatus::duplicate || vm.state == VmStatus::unknown) return;
+  if (local.active && !is_unconfirmed(state, local, vm.node)) return;
+  if (vm.state == VmStatus::duplicate || (local.active && vm.state == VmStatus::unknown)) return;
   vm.reason = local.active ? notice::stale_node_unconfirmed(name_of(vm.state), vm.node)
-                           : stale_reason(local, name_of(vm.state));
+                           : last_known_reason(local, name_of(vm.state));
   vm.state = VmStatus::unknown;
   vm.health = Health::unknown;
   vm.downtime.reset();
   vm.migration_progress.reset();
+  if (auto& pair = vm.fault_tolerance; pair && !local.active) {
+    pair = {pair->state, pair->secondary, last_known_reason(local, yaml_value(pair->state))};
+  }
 }
 
 StatusReport report_current_status(const ClusterState& state, const LocalView& local,
                                    ClusterTime now, const Reserve* capacity) {
-  StatusReport report = report_status(state, local, now);
-  report.coverage = coverage_of(state, capacity, local.quorate);
-  report_backup_coverage(report);
-  report_replica_coverage(report);
+  StatusReport report =
+      local.active ? report_status(state, local, now) : report_last_known(state, local, capacity);
+  report.time = now;
+  if (local.active) add_coverage(state, capacity, local.quorate, report);
   if (local.active && local.load) {
     report.scheduling.load = report_load(state, measured_load(state, *local.load, now));
   }
   if (local.ring_stalled) {
     report.alarms.insert(report.alarms.begin(), notice::alarm_ring_stalled());
-  } else if (capacity != nullptr) {
+  } else if (local.active && capacity != nullptr) {
     report.reserve = report_reserve(state, *capacity, now, local.quorate);
   }
   const FailureModel model(state, now, local.quorate);
@@ -84,6 +108,7 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
     mark_if_stale(state, local, vm);
   }
   if (local.active) report_current_alarms(state, report);
+  report_pending_checks(state, report);
   return report;
 }
 

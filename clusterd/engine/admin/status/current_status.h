@@ -8,13 +8,13 @@
 namespace clusterd {
 
 // Returns the complete status. `capacity` is the result of reserve_of() for `state`, or nullptr.
-// Unless `local.active`, the replica may be outdated: a VM that was on some node, and a node that
-// was up but whose daemon is not in `local.group`, are then reported as `unknown`. So are the
-// nodes in `local.unconfirmed` and their VMs. Cannot fail.
+// Unless `local.active`, the replica may be outdated: the report then has no conclusions (see
+// outdated.h), and all VMs, and the nodes whose daemon is not in `local.group`, are `unknown`. So
+// are the nodes in `local.unconfirmed` and their VMs. Cannot fail.
 [[nodiscard]] StatusReport report_current_status(const ClusterState& state, const LocalView& local,
                                                  ClusterTime now, const Reserve* capacity);
 
-// Turns `vm` into `unknown` if it is reported on a node and the replica may be outdated. The last
+// Turns `vm` into `unknown` if the replica may be outdated, or its node is unconfirmed. The last
 // known state moves into the reason. A `duplicate` (active twice) is kept: it must never be hidden.
 void mark_if_stale(const ClusterState& state, const LocalView& local, VmReport& vm);
 

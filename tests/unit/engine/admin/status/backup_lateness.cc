@@ -253,7 +253,7 @@ TEST_CASE("backup status: a node that is not synced reports nothing as ok") {
   Site site;
   site.record().backup.success = site.outcome(Kind::backup, 1h);
   CHECK(site.status(2h, false).backups.vms.at(0).backup.state == BackupStatus::unknown);
-  CHECK(site.status(2h, false).coverage.backed_up == 0);
+  CHECK(site.status(48h, false).backups.vms.at(0).backup.state == BackupStatus::unknown);
 }
 
 TEST_CASE("backup status: a freeze that is not confirmed as over raises an alarm") {

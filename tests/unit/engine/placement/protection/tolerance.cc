@@ -279,9 +279,8 @@ TEST_CASE("status: an outdated replica does not report absent nodes or any VM as
     CHECK(vm.health == Health::unknown);
   }
   CHECK(explain_vm(state, local, "vm2", state.time)->vm.state == VmStatus::unknown);
-  CHECK(report.reserve->tolerated == 0);
-  CHECK(report.reserve->limit.cause == LimitCause::too_few_votes);
-  CHECK(report.coverage.recovered == 0);
+  CHECK_FALSE(report.reserve);
+  CHECK(report.coverage.recovered == 3);  // the last known value
 }
 
 }  // namespace tolerance_test
