@@ -8,6 +8,7 @@
 
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/status/vm_status.h"
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/balance.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
@@ -685,6 +686,10 @@ std::string SimCluster::guest_problem(const ClusterState& state, VmId id, const 
     const bool unnoticed =
         (guest.hung && !observed.passed_checks.empty()) || (guest.app_dead && seen);
     if (unnoticed) return "the guest of " + name_of(id) + " has an undetected fault";
+    // An alarm leaves a busy guest without its agent to an operator, and one past its restarts.
+    const bool is_left = (guest.agent_dead && !guest.hung) || has_exhausted_restarts(state, vm);
+    const auto deadline = boot_deadline(state, vm);
+    if (is_left && deadline && *deadline <= authority()->cluster_time()) continue;
     if (observed.health == Health::booting) return "the guest of " + name_of(id) + " boots";
     if (observed.health == Health::suspect || observed.health == Health::unhealthy) {
       return "the guest of " + name_of(id) + " is not healthy: " + render(observed.health_reason);

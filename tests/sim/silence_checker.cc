@@ -45,16 +45,18 @@ void SilenceChecker::examine(const SimNode& authority) {
       std::exchange(untrusted_since_, state.untrusted_since) != state.untrusted_since;
   if (may_have_lost_entries || state.feature_level < kGuestRecordLevel) guests_.clear();
   std::erase_if(guests_, [&](const auto& guest) { return !state.vms.contains(guest.first); });
-  // A new daemon begins its checks again, and a command gives the guest a new boot_grace.
+  // A new daemon begins its checks again, and a command or a failover gives a new boot_grace.
   if (std::exchange(epoch_, state.position.epoch) != state.position.epoch) {
-    for (auto& [id, guest] : guests_) guest.silent = {};
+    for (auto& [id, guest] : guests_) guest.limit_silence({});
   }
   for (auto next = state.history.lower_bound(std::exchange(next_event_, state.next_event));
        next != state.history.end(); ++next) {
     const HistoryEvent& event = next->second;
+    const bool follows_failure =
+        event.cause == Cause::restart_in_place || event.cause == Cause::relocation;
     const bool renews = event.kind == EventKind::command ||
-                        (event.kind == EventKind::vm_starting && event.cause == Cause::desired);
-    if (renews && event.vm && guests_.contains(*event.vm)) guests_.at(*event.vm).silent = {};
+                        (event.kind == EventKind::vm_starting && !follows_failure);
+    if (renews && event.vm && guests_.contains(*event.vm)) guests_.at(*event.vm).limit_silence({});
   }
   for (const auto& [id, vm] : state.vms) {
     if (vm_declaration(state, vm) == nullptr) continue;
@@ -63,11 +65,12 @@ void SilenceChecker::examine(const SimNode& authority) {
     if (guest.policy != policy || guest.resets != vm.guest.resets)
       guest = {policy, vm.guest.resets};
     observe(authority, id, vm, guest);
-    if (guest.silent <= SimTime(policy.boot_grace) + kSilenceMargin) continue;
+    const SimTime allowed = SimTime(policy.boot_grace) + kSilenceMargin;
+    if (std::max(guest.agent.silent, guest.app.silent) <= allowed) continue;
     if (!has_alarm_about(authority, vm.name)) {
       cluster_.checkers().fail("H3", vm.name + " has been silent for too long without an alarm");
     }
-    guest.silent -= 5 * kSilenceInterval;  // a status is expensive
+    guest.limit_silence(allowed - 4 * kSilenceInterval);  // a status is expensive
   }
 }
 
@@ -76,40 +79,43 @@ void SilenceChecker::observe(const SimNode& authority, const VmId& id, const VmS
   const ClusterState& state = authority.state();
   const auto host = active_on(vm);
   const bool is_restarting = !host || (vm.operation && vm.operation->cause == Cause::unhealthy);
-  if (is_restarting && should_run(vm)) {
-    // The next boot has its own boot_grace, unless this one has not come up either.
-    if (!vm.guest.boot) guest.silent = {};
-    guest.silent = std::min(guest.silent, SimTime(guest.policy.boot_grace));
-    return;
-  }
-  const SimTime before = std::exchange(guest.silent, {});
-  if (!should_run(vm) || vm.operation || vm.holders.size() != 1) return;
+  if (is_restarting && should_run(vm)) return guest.limit_silence(guest.policy.boot_grace);
+  if (!should_run(vm) || vm.operation || vm.holders.size() != 1) return guest.limit_silence({});
   const SimNode& node = cluster_.node(host->node.value);
-  const auto domain = node.host().domains.find(id);
-  const bool is_checked = node.responsive_for() >= kSilenceInterval && !node.flipped() &&
-                          node.local().active && authority.responsive() &&
-                          synced_member(state, host->node) != nullptr &&
-                          state.nodes.at(host->node).facts.problem.empty();
-  if (!is_checked || domain == node.host().domains.end()) return;
-  if (domain->second.state != DomainState::running) return;
+  const auto found = node.host().domains.find(id);
   const ObservedState& observed = vm.holders.at(*host);
-  if (observed.state != DomainState::running) return;
-  if (observed.had_agent && domain->second.agent_responds())
-    guest.agent_passing += kSilenceInterval;
-  if (observed.health == Health::healthy && observed.passed_checks.contains("app")) {
-    guest.app_passing += kSilenceInterval;
-  }
-  if (is_silent(id, domain->second, guest)) guest.silent = before + kSilenceInterval;
-}
-
-bool SilenceChecker::is_silent(const VmId& id, const SimDomain& domain, const Guest& guest) const {
-  const bool pings =
-      guest.policy.guest_agent || (guest.policy.probes.empty() && guest.policy.default_check);
-  if (pings && guest.agent_passing >= kTimeToRemember && !domain.agent_responds()) return true;
+  const bool is_checked =
+      node.responsive_for() >= kSilenceInterval && !node.flipped() && node.local().active &&
+      authority.responsive() && synced_member(state, host->node) != nullptr &&
+      state.nodes.at(host->node).facts.problem.empty() && found != node.host().domains.end() &&
+      found->second.state == DomainState::running && observed.state == DomainState::running;
+  if (!is_checked) return guest.limit_silence({});
+  const SimDomain& domain = found->second;
+  const std::pair boot(domain.started_by, domain.boots);
+  const bool is_new_boot = std::exchange(guest.boot, boot) != boot;
+  const HealthPolicy& policy = guest.policy;
+  const bool pings = policy.guest_agent || (policy.probes.empty() && policy.default_check);
+  guest.agent.sample(is_new_boot, domain.agent_responds(), pings && observed.had_agent);
   const auto& broken = cluster_.env().broken_apps;
   const bool is_broken = broken.contains(id) && cluster_.now() < broken.at(id);
-  return guest.app_passing >= kTimeToRemember &&
-         (!domain.agent || domain.hung || domain.app_dead || is_broken);
+  guest.app.sample(is_new_boot, domain.agent && !domain.hung && !domain.app_dead && !is_broken,
+                   observed.health == Health::healthy && observed.passed_checks.contains("app"));
+}
+
+void SilenceChecker::Service::sample(bool is_new_boot, bool answers, bool is_logged) {
+  if (is_new_boot && std::exchange(answered, false)) silent = {};
+  if (answers) {
+    answered = true;
+    silent = {};
+    if (is_logged) passing += kSilenceInterval;
+  } else if (passing >= kTimeToRemember) {
+    silent += kSilenceInterval;
+  }
+}
+
+void SilenceChecker::Guest::limit_silence(SimTime most) {
+  agent.silent = std::min(agent.silent, most);
+  app.silent = std::min(app.silent, most);
 }
 
 }  // namespace clusterd::sim

@@ -1,10 +1,11 @@
-// Checks that the status does not hide a silent guest (H3): once a guest has answered, it may be
-// silent for its boot_grace and 30 seconds before an alarm names it. Restarts do not renew that
-// time.
+// Checks that the status does not hide a silent guest (H3). Once its agent or its application has
+// answered, it may be silent for its boot_grace and 30 seconds before an alarm names the VM. A boot
+// renews that time only if the previous one had answered.
 #pragma once
 
+#include <cstdint>
 #include <map>
-#include <optional>
+#include <utility>
 
 #include "tests/sim/checkers.h"
 
@@ -21,18 +22,26 @@ class SilenceChecker {
   void start();
 
  private:
-  // What the checker has seen of one guest. It does not use the cluster's own record.
+  // What the checker has seen of an agent or of an application.
+  struct Service {
+    SimTime passing{0};     // for how long the log has shown that it works
+    SimTime silent{0};      // only the time in which the guest ran, and its node could check it
+    bool answered = false;  // during this boot
+
+    void sample(bool is_new_boot, bool answers, bool is_logged);
+  };
   struct Guest {
     HealthPolicy policy;
     std::uint32_t resets = 0;
-    SimTime agent_passing{0};  // for how long the log has shown this
-    SimTime app_passing{0};
-    SimTime silent{0};  // only the time in which it ran, and its node could check it
+    Service agent{};
+    Service app{};
+    std::pair<OpId, std::uint64_t> boot{};  // SimDomain::started_by and boots
+
+    void limit_silence(SimTime most);
   };
 
   void examine(const SimNode& authority);
   void observe(const SimNode& authority, const VmId& id, const VmState& vm, Guest& guest) const;
-  [[nodiscard]] bool is_silent(const VmId& id, const SimDomain& domain, const Guest& guest) const;
 
   SimCluster& cluster_;
   ClusterTime untrusted_since_;

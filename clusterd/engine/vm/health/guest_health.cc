@@ -141,15 +141,15 @@ CheckStatus check_status(const CheckState& state) {
 }
 
 // An agent also stops responding while its guest shuts down or reboots, so the failures below the
-// threshold are not even a suspicion. After a reboot, the guest also has its boot_grace. So does a
+// threshold are not even a suspicion. After a reboot, the guest has its boot_grace. So does a
 // guest that is still doing I/O: it has not panicked, and may be shutting down.
 Health default_health(const GuestWatch& watch, const CheckState& state) {
   if (state.last == CheckOutcome::passed) return Health::healthy;
   const GuestAgentCheck& check = *watch.policy.guest_agent;
   const bool booting = watch.rebooted && !state.has_passed;
   const auto tolerated = booting || state.was_busy ? watch.policy.boot_grace / check.interval : 0;
-  return state.failures >= check.failure_threshold + tolerated ? Health::agent_silent
-                                                               : Health::none;
+  const bool is_silent = state.failures >= check.failure_threshold && state.failures > tolerated;
+  return is_silent ? Health::agent_silent : Health::none;
 }
 
 }  // namespace
