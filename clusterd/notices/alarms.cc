@@ -337,6 +337,7 @@ constexpr AlarmType kAlarms[] = {
     {"no_quorum", critical, "QuorumLost", "Find the missing nodes", "corosync-quorumtool -s"},
     {"not_synced", warning, "NotSynced", "Find the cause", "clusterctl status"},
     {"vms_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
+    {"guests_silent", warning, "VmBootOverdue", "Find the cause", "clusterctl vm show {vm}"},
     {"rules_violated", warning, "VmRuleViolated", "Find the cause", "clusterctl explain vm {vm}"},
     {"readiness_unverified", warning, "VmReadinessUnknown", "Find the cause",
      "clusterctl explain vm {vm}"},

@@ -9,6 +9,7 @@
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/model/config/sections.h"
+#include "clusterd/model/feature_level.h"
 #include "clusterd/notices/core.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
@@ -628,7 +629,7 @@ TEST_CASE("apply property: the invariants hold after every entry of a random log
   Tally tally;
   for (std::uint64_t seed = 1; seed <= (rare_kinds(tally).empty() ? kLogs : 2 * kLogs); ++seed) {
     CAPTURE(seed);
-    RandomCluster world(seed);
+    RandomCluster world(seed, seed % 2 == 0 ? kFeatureLevel : 1);
     for (int i = 0; i < 500; ++i) take_step(world, tally);
     REQUIRE_FALSE(validate(world.state()));
   }

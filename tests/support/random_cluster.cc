@@ -99,8 +99,9 @@ Body mirror_entry(Prng& prng, const Mirror& mirror, NodeId node) {
 
 }  // namespace
 
-RandomCluster::RandomCluster(std::uint64_t seed) : prng_(seed) {
+RandomCluster::RandomCluster(std::uint64_t seed, std::uint32_t feature_level) : prng_(seed) {
   build();
+  state_.feature_level = feature_level;
 }
 
 void RandomCluster::build() {
@@ -408,6 +409,7 @@ RandomCluster::Submission RandomCluster::configure() {
 
 std::optional<RandomCluster::Submission> RandomCluster::new_view() {
   InstallView install;
+  install.feature_level = state_.feature_level;
   std::optional<NodeId> sender;
   for (const auto& [id, machine] : machines_) {
     install.votes[id] = 1;
@@ -421,9 +423,12 @@ std::optional<RandomCluster::Submission> RandomCluster::new_view() {
     const bool is_synced = before != state_.view.voters.end() &&
                            before->second.incarnation == incarnation(id) &&
                            before->second.phase == MemberPhase::synced;
-    install.members[id] =
-        Member{host(id).boot, incarnation(id), MachineId{numbered_uuid(2, id.value)},
-               is_synced ? MemberPhase::synced : MemberPhase::joining, false};
+    install.members[id] = Member{host(id).boot,
+                                 incarnation(id),
+                                 MachineId{numbered_uuid(2, id.value)},
+                                 is_synced ? MemberPhase::synced : MemberPhase::joining,
+                                 false,
+                                 state_.feature_level};
     if (is_synced && !sender) sender = id;
     // its Hello has not arrived
     if (!is_synced && prng_.chance(100)) install.members[id] = Member{};

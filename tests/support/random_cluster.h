@@ -23,7 +23,7 @@ namespace clusterd::test {
 
 class RandomCluster {
  public:
-  explicit RandomCluster(std::uint64_t seed);
+  explicit RandomCluster(std::uint64_t seed, std::uint32_t feature_level = 1);
 
   // Returns the next log entry. The nodes may act or fail during this call.
   [[nodiscard]] LogEntry next();

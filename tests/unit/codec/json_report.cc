@@ -170,7 +170,8 @@ TEST_CASE("json: a forecast has the documented shape") {
             why +
             "}],"
             R"("degraded":["n4"],"assumed":[{"vm":"web1","node":"n1"}],)"
-            R"("reserve":{"required":1,"tolerated":0,"at_least":false,"ok":false,"proof":"exact",)"
+            R"("reserve":{"required":1,"tolerated":0,"at_least":false,"ok":false,)"
+            R"("checking":null,"margin":{"host":0,"per_vm":0},"proof":"exact",)"
             R"("limit":{"code":"fencing","cause":"no_fence_method","down":["n1"],"node":"n1",)"
             R"("reason":)" +
             why +

@@ -1,5 +1,6 @@
-// The same YAML must give the same hardware in every release (decision 0136). That includes the
-// UUID, the MAC addresses and the names of the volumes, by which a rebuilt cluster finds its disks.
+// The same YAML must give the same hardware in every release
+// (docs/design/configuration.md#generated-xml). That includes the UUID, the MAC addresses and the
+// names of the volumes, by which a rebuilt cluster finds its disks.
 #include <fmt/core.h>
 
 #include <sstream>

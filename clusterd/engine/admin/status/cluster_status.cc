@@ -59,7 +59,7 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
     added.downtime = downtime.predicted(vm, id);
     added.readiness = ready_nodes.summary(vm);
     added.measured_downtime = downtime.measured(id, now);
-    // An outdated replica cannot tell whether a guest has answered since.
+    // An outdated replica does not show whether a guest has answered since.
     if (local.active && recoveries.contains(id)) added.recovery = recoveries.at(id);
     if (added.state == VmStatus::pending && is_start_overdue(state, id, outlook, now)) {
       overdue.insert(vm.name);

@@ -203,6 +203,7 @@ class ServiceWithRoles {
       ++consumed;
       service_->reply(client, {});
     };
+    hooks.outdated = [] { return std::optional<Notice>(); };
     hooks.warn = [](const std::string&) {};
     hooks.state = [this]() -> const ClusterState& { return state_; };
     service_.emplace(*loop_, metrics_, audit_, folder_.path, hooks);

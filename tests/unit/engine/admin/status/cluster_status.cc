@@ -270,6 +270,8 @@ TEST_CASE_METHOD(StatusBench, "status: the state of a VM on a node has its reaso
     cluster.declaration("web").policy.health->on_unhealthy = OnUnhealthy::alert;
     CHECK(vm() == Vm{running, vm_unhealthy_alert_only(failure)});
     observed().health = Health::degraded;
+    CHECK(health() == Health::unproven);
+    observed().passed_checks = {kAgentCheck};
     CHECK(health() == Health::degraded);
     cluster.lose("n1");
     CHECK(health() == Health::unknown);
