@@ -31,7 +31,7 @@ constexpr const char* kGuestUuid = "636c7573-7465-7264-0000-746573740000";
 constexpr const char* kGuestDisk = "/run/clusterd-test-guest.img";
 constexpr const char* kGuestLock = "/run/clusterd-test-guest.lock";
 constexpr std::uint64_t kGuestDiskSize = 1U << 20U;
-constexpr std::chrono::seconds kGuestBootLimit{20};
+constexpr std::chrono::seconds kGuestBootLimit{60};  // nested KVM can need more than ten
 constexpr std::chrono::milliseconds kGuestPollInterval{200};
 constexpr std::size_t kGuestErrorLength = 250;
 

@@ -23,7 +23,7 @@ namespace clusterd::ctl {
 // root. A failure is no evidence against the hypervisor.
 [[nodiscard]] Result<File> prepare_test_guest();
 
-// Starts the prepared guest at the local libvirt `uri`, waits up to 20 seconds until it has run,
+// Starts the prepared guest at the local libvirt `uri`, waits up to 60 seconds until it has run,
 // and destroys it. Fails with the error of libvirt or QEMU.
 [[nodiscard]] Status run_test_guest(const std::string& uri, const std::string& accelerator);
 
