@@ -56,7 +56,11 @@ void SilenceChecker::examine(const SimNode& authority) {
         event.cause == Cause::restart_in_place || event.cause == Cause::relocation;
     const bool renews = event.kind == EventKind::command ||
                         (event.kind == EventKind::vm_starting && !follows_failure);
-    if (renews && event.vm && guests_.contains(*event.vm)) guests_.at(*event.vm).limit_silence({});
+    if (!event.vm || !guests_.contains(*event.vm)) continue;
+    Guest& guest = guests_.at(*event.vm);
+    // An answer may not last until the next sample.
+    if (renews || event.kind == EventKind::vm_healthy) guest.limit_silence({});
+    if (event.kind == EventKind::guest_agent_up) guest.agent.silent = {};
   }
   for (const auto& [id, vm] : state.vms) {
     if (vm_declaration(state, vm) == nullptr) continue;
