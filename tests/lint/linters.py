@@ -58,7 +58,10 @@ def _compiler_flags():
 def clang_tidy(root, path, *headers):
     """Also checks the `headers`, which `path` must include. `path` may itself be a header."""
     only_these = json.dumps([{"name": "/" + name} for name in (path, *headers)])
-    return _findings(root, CLANG_TIDY, f"--config-file={REPOSITORY}/.clang-tidy", "--quiet",
+    # Within the repository, clang-tidy finds the configuration itself, with that of a subfolder.
+    outside = pathlib.Path(root) != pathlib.Path(REPOSITORY)
+    config = [f"--config-file={REPOSITORY}/.clang-tidy"] if outside else []
+    return _findings(root, CLANG_TIDY, *config, "--quiet",
                      "--warnings-as-errors=*", f"--line-filter={only_these}", path, "--",
                      *_compiler_flags())
 
