@@ -91,8 +91,9 @@ class Upgrade:
         expect(not found, f"nothing was lost, fenced, started or stopped: {found}")
 
     def _version(self, site, name):
-        return next(node["version"] for node in view.status(site, name)["nodes"]
-                    if node["name"] == name)
+        """Includes the feature level, because builds between two releases share a version."""
+        return next((node["version"], node["feature_level"])
+                    for node in view.status(site, name)["nodes"] if node["name"] == name)
 
     def require_protection(self):
         """Checks that each guest writes, and gets a recovery point and a correct restore point."""
