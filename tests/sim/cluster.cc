@@ -650,8 +650,8 @@ bool SimCluster::balances(SimTime soon) const {
   const SimNode& node = *authority();
   const ClusterTime time = node.cluster_time();
   const BalanceBlocker blocker = balance_blocker(node.state(), time);
-  // A quarantine may last for an hour. The stabilization window ends soon, but periodic tests of a
-  // plan restart it, so it matters only if a migration would follow.
+  // A quarantine may last for an hour. The stabilization window ends soon, so it matters only if a
+  // migration would follow.
   if (blocker.reason && *blocker.reason != notice::balance_not_stable)
     return blocker.next && SimTime(*blocker.next - time) <= soon;
   // A node's record of a VM failure expires with time, and may make it a better target (seed

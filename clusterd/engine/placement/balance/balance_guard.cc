@@ -43,10 +43,12 @@ std::optional<Notice> vm_activity(const ClusterState& state) {
 
 // Returns whether the event restarts the stabilization window, because it may change which
 // migrations are beneficial.
-bool restarts_window(const HistoryEvent& event) {
+bool restarts_window(const ClusterState& state, const HistoryEvent& event) {
   switch (event.kind) {
     case EventKind::migration_started:
       return event.cause != Cause::balance;
+    case EventKind::site:  // a plan test moves no VM, and one that a plan moves has its own events
+      return state.feature_level < 4;
     case EventKind::vm_running:  // the preceding start or migration event already counted
     case EventKind::migration_completed:
     case EventKind::guest_agent_up:
@@ -86,7 +88,6 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::storage:
     case EventKind::restore_completed:
     case EventKind::restore_failed:
-    case EventKind::site:
     case EventKind::condition:
     case EventKind::fault_tolerance:
       return true;
@@ -105,7 +106,7 @@ BalanceBlocker balance_blocker(const ClusterState& state, ClusterTime now) {
   for (auto event = state.history.rbegin(); event != state.history.rend(); ++event) {
     const ClusterTime stable_at = event->second.at + settings.stabilization_window;
     if (stable_at <= now) break;
-    if (restarts_window(event->second)) return {notice::balance_not_stable(), stable_at};
+    if (restarts_window(state, event->second)) return {notice::balance_not_stable(), stable_at};
   }
   return {};
 }

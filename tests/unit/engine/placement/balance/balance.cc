@@ -114,6 +114,15 @@ TEST_CASE("balance: any change except its own migrations restarts the stabilizat
   CHECK(balance_blocker(state, state.time).next == state.time + kWindow);
 }
 
+TEST_CASE("balance: frequent tests of a plan do not postpone balancing") {
+  ClusterState state = uneven().build();
+  happened(state, EventKind::site);
+  state.feature_level = 4;
+  CHECK_FALSE(balance_blocker(state, state.time).reason);
+  state.feature_level = 3;  // a daemon of that level would reject the migration
+  CHECK(balance_blocker(state, state.time).reason == notice::balance_not_stable);
+}
+
 TEST_CASE("balance: VMs in cooldown or due for failback are skipped") {
   ClusterBuilder cluster = uneven();
   CHECK(next(cluster) == "a");
