@@ -25,6 +25,7 @@ GRACE = 10.0
 DEADLINE = 120.0
 AGENT = "{ preset: fast, boot_grace: 60s, guest_agent: {} }"
 REQUIRED = f"{{ preset: fast, boot_grace: {GRACE:g}s, guest_agent: {{ required: true }} }}"
+HANGS = "rdinit=/bin/busybox -- sleep 1d"  # an init that exits would cause a reboot loop
 FLOOD_SECONDS = 5.0  # in addition to the time until the guest is degraded
 MAX_GROWTH_MIB = 16
 
@@ -58,7 +59,7 @@ def body(scenario):
         cluster.initialize(workers=["n1", "n2"], backup="n3", vms_per_node=2,
                            health={"vm1": AGENT, "vm2": REQUIRED, "vm3": AGENT, "vm4": AGENT},
                            hardware={"vm1": {"watchdog": True},
-                                     "vm2": {"arguments": "rdinit=/bin/cat"}},
+                                     "vm2": {"arguments": HANGS}},
                            keys={"vm2": "restart: { attempts: 1, relocations: 0, window: 1h }"},
                            timers="{ unhealthy_timeout: 2s }")  # vm2 ignores shutdown requests
         wait_online(cluster)
