@@ -63,7 +63,7 @@ def install(scenario):
     shutil.rmtree(shared / "packages")
     n1.shell(f"systemd-run busybox httpd -f -p 8000 -h {hosts.SHARED}/apt")
     wait_until(lambda: n1.shell("ss -Hltn sport = 8000"), DEADLINE, "the web server listens")
-    guide = document.blocks("how-to/install.md", "Install the packages")[0].text
+    guide = document.blocks("install.md", "Install the packages")[0].text
     # The lab reaches neither Debian's archive nor the machine's proxy.
     script = ("rm -f /etc/apt/sources.list /etc/apt/sources.list.d/* /etc/apt/apt.conf.d/*proxy*\n"
               "echo 'APT::Get::Assume-Yes true;' >/etc/apt/apt.conf.d/lab\n"

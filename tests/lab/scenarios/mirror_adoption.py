@@ -96,7 +96,7 @@ def running_vm(lab):
 
 
 def adopt(lab, name, options=""):
-    """Follows docs/how-to/mirror-local-disks.md. `options` are added to `clusterctl apply`."""
+    """Follows docs/guide/mirrors.md. `options` are added to `clusterctl apply`."""
     first = lab.cluster.node("n1")
     first.shell(f"clusterctl mirror adopt {name} >{name}.yaml")
     for node in lab.cluster.nodes.values():

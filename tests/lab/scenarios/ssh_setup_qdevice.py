@@ -29,7 +29,7 @@ NODES = ("n1", "n2")
 def body(scenario):
     cluster = scenario.cluster
     install([cluster.node(name) for name in (*NODES, "n3")])
-    block, = document.blocks("how-to/set-up-a-cluster.md", "Use a quorum device")
+    block, = document.blocks("install.md", "Use a quorum device")
     setup = block.text.replace("q1", "n4").split()[1:]
     check_rejections(scenario, setup)
     with scenario.witness() as witness:

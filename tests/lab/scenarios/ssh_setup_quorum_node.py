@@ -30,7 +30,7 @@ apt-get reinstall -y --no-install-recommends /srv/shared/packages/clusterd_*.deb
 def body(scenario):
     cluster = scenario.cluster
     install(cluster.nodes.values())
-    block, = document.blocks("how-to/set-up-a-cluster.md", "Use a quorum node")
+    block, = document.blocks("install.md", "Use a quorum node")
     setup = block.text.replace("q1", "n3").split()[1:]
     rejected(cluster, "setup_quorum_node_has_libvirt", *setup)
     cluster.node("n3").shell(REMOVE_LIBVIRT, DEADLINE)
