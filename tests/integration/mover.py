@@ -42,8 +42,9 @@ def restic(store, *words):
 
 def restored_by_hand(store, point, folder):
     """Follows the guide for restic alone. Returns the directory with its results."""
-    with open(os.path.join(ROOT, "docs/how-to/restore-with-restic.md"), encoding="utf-8") as file:
-        script = re.search(r"```sh\n(set -e.*?)```", file.read(), re.DOTALL)[1]
+    with open(os.path.join(ROOT, "docs/guide/backups.md"), encoding="utf-8") as file:
+        section = file.read().split("\n## Restore with restic alone\n")[1]
+    script = re.search(r"```sh\n(set -e.*?)```", section, re.DOTALL)[1]
     target = tempfile.mkdtemp(dir=folder)
     restic(store, "restore", "latest", "--tag", f"clusterd-data,point={point}", "--target",
            os.path.join(target, "point"))

@@ -1,5 +1,5 @@
 // The jobs that run on the server of an append-only repository. They assume that a node has all
-// secrets of the repository, and has added whatever it likes (docs/explanation/backups.md).
+// secrets of the repository, and has added whatever it likes (docs/design/backups.md).
 #include <algorithm>
 #include <chrono>
 #include <map>

@@ -307,7 +307,7 @@ struct ServerPruned {
   std::vector<Suspicion> suspicions;  // if there are any, nothing was removed
 };
 // A Prune for the server of an append-only repository, which trusts nothing that a node has written
-// (docs/explanation/backups.md). The location is a directory of an unprivileged user that has no
+// (docs/design/backups.md). The location is a directory of an unprivileged user that has no
 // process, which means that the REST server is stopped.
 struct ServerPrune {
   static constexpr const char* kKind = "server_prune";

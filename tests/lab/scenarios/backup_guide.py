@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full timeout=900
-"""After the first tutorial, the commands of the guide "Back up VMs" take a backup and restore it.
+"""After the first tutorial, the commands of "Set up backups" take a backup and restore it.
 
 The commands are extracted from the page. The guest must then read the data of the restore point.
 """
@@ -26,7 +26,8 @@ PAYLOAD_KIB = 16
 def body(scenario):
     cluster = scenario.cluster
     n1 = cluster.node("n1")
-    password, repository, policy, verify, patch = document.blocks("how-to/back-up-vms.md")
+    password, repository, policy, verify, patch = document.blocks(
+        "guide/backups.md", "Set up backups")
 
     def type_in(command):
         scenario.step(f"n1# {command}")

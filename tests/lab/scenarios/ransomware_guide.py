@@ -171,7 +171,7 @@ def body(scenario):
 def follow_guide(scenario, reader, stack):
     sites, home = scenario.sites, scenario.cluster
     (create, serve, repository, connect, second_copy, quarantine, new_login, fail_over,
-     restore) = blocks = document.blocks("how-to/recover-from-ransomware.md")
+     restore) = blocks = document.blocks("guide/backups.md", "Recover from ransomware")
     reader.type_in(create)
     backups.weaken_key(f"{reader.folder}/vault", f"{reader.folder}/etc/vault")
     reader.type_in(serve)

@@ -70,7 +70,7 @@ def body(scenario):
         network.batch(recovery.topology.switch_namespace, ["link set wan down"])
         backups.write_payload(sites, "vm1", PAYLOAD_KIB)
         sites.power_cut(recovery)
-        near.restart_mirror()  # as docs/how-to/mirror-ceph-rbd.md requires
+        near.restart_mirror()  # as docs/guide/second-site.md requires
         sites.fail_over(home)
         sites.wait_owner(home)
         require_payload(sites, "vm1", payload, "the data of the last point")
