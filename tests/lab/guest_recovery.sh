@@ -13,7 +13,7 @@ while read -r module; do insmod "$module" 2>/dev/null; done < /modules/agent
 while read -r module; do insmod "$module" 2>/dev/null; done < /modules/other
 until [ -b /dev/vdb ]; do sleep 0.1; done
 
-# For the `repair` command of docs/how-to/monitor-guests.md.
+# For the `repair` command of docs/guide/health.md.
 mkdir -p /usr/bin
 printf '#!/bin/sh\nexec httpd -p 80 -h /www\n' > /usr/bin/systemctl
 chmod +x /usr/bin/systemctl

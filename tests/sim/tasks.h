@@ -10,7 +10,7 @@ namespace clusterd::sim {
 // Requires that all long work in the newest state has an open task with a deadline.
 void check_tasks(SimCluster& cluster);
 
-// Returns the table of conflicts as Markdown, as docs/explanation/tasks.md contains it.
+// Returns the table of conflicts as Markdown, as docs/design/disks.md contains it.
 [[nodiscard]] std::string conflict_table();
 
 // Starts every operation during each phase of every kind of task, at both of two sites. Only the

@@ -2,7 +2,7 @@
 # ctest: full timeout=1500
 """A host loses power, and its guests do not come up on another one.
 
-Three guests have the `health` section of docs/how-to/monitor-guests.md. One has lost its boot
+Three guests have the `health` section of docs/guide/health.md. One has lost its boot
 sector, the application of one does not start, and one repairs its data for three times boot_grace.
 A fourth has only the default check, and has lost its boot sector too. Each gets an alarm with the
 cause and a screenshot, which lasts during restarts. Only the slow one ever counts as recovered,
@@ -63,8 +63,8 @@ VM = """  {name}:
 
 def guide_health(address):
     """Returns the `health` section of the guide, for a VM with this address."""
-    guide = pathlib.Path(REPOSITORY, "docs/how-to/monitor-guests.md").read_text()
-    section = textwrap.dedent(re.search(r"^ +health:\n.*?(?=^ +```)", guide, re.M | re.S)[0])
+    guide = pathlib.Path(REPOSITORY, "docs/guide/health.md").read_text()
+    section = textwrap.dedent(re.search(r"^ +health:\n.*?(?=^ *```)", guide, re.M | re.S)[0])
     return re.sub(r"address: \S+", f"address: {address}", section)
 
 

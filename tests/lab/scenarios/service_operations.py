@@ -99,7 +99,7 @@ def upgrade(scenario, old, new):
 
 
 def enable_migration(scenario):
-    certificates, sockets, check = document.blocks("how-to/migrate-vms.md", "Enable live migration")
+    certificates, sockets, check = document.blocks("guide/placement.md", "Enable live migration")
     nodes = scenario.cluster.nodes
     clients = "".join(f"{name} {node.plan.address(link)}\n"
                       for name, node in nodes.items() for link in LINKS)

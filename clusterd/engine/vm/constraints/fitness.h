@@ -1,5 +1,5 @@
 // Decides whether a node is fit for a VM and a purpose. fitness.cc has one table with a row for
-// each check and a column for each purpose, which docs/explanation/scheduling.md reproduces. No
+// each check and a column for each purpose, which docs/design/placement.md reproduces. No
 // other module combines these checks itself (docs/design/placement.md#node-checks).
 //
 // The table has the checks that concern one VM and one node. Affinity and free capacity also depend

@@ -101,7 +101,7 @@ TEST_CASE("fitness: the worst result gives the reason, and a tolerated one is sk
 }
 
 TEST_CASE("fitness: the documentation has the same table") {
-  std::ifstream page(source_file("docs/explanation/scheduling.md"));
+  std::ifstream page(source_file("docs/design/placement.md"));
   std::string line;
   while (std::getline(page, line) && !line.starts_with("| Problem of the node |")) continue;
   std::getline(page, line);
