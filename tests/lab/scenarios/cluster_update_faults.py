@@ -58,7 +58,7 @@ def build_package(shared, version):
 def changed_configuration_file(scenario):
     scenario.step("the guide's command upgrades a package whose configuration file was edited")
     cluster = scenario.cluster
-    guide = document.blocks("how-to/maintain-the-cluster.md")
+    guide = document.blocks("guide/maintenance.md", "Update the hosts")
     expect(any(UPGRADE in block.text for block in guide), "the guide has this command")
     for version in (1, 2):
         build_package(cluster.topology.shared_directory, version)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Takes over a Pacemaker cluster with three VMs, by the commands of migrate-from-pacemaker.md.
+"""Takes over a Pacemaker cluster with three VMs, by the commands of docs/guide/importing.md.
 
 No QEMU process may change, and the OCF resource of vm1 must stay active. The node of the VMs then
 loses power, and clusterd must fence it with the imported device and recover all three. Finally,
@@ -40,7 +40,7 @@ def body(scenario):
     with scenario.witness() as witness:
         start_pacemaker_vms(scenario, cluster)
         before = cluster.qemu_pids(), activation(cluster)
-        for block in blocks("how-to/migrate-from-pacemaker.md"):
+        for block in blocks("guide/importing.md", "From Pacemaker"):
             everywhere = block.prose.endswith(("on every node:", "On every node:", "there:"))
             for command in block.commands:
                 scenario.step(command)

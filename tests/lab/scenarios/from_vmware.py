@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full timeout=2400
-"""The guide "Migrate from VMware" turns an OVA into a VM that a client finds unchanged after a
+"""The guide to importing from VMware turns an OVA into a VM that a client finds unchanged after a
 failover. The conversion does not depend on clusterd, so its result is cached."""
 
 import os
@@ -23,7 +23,8 @@ BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 
 
 def commands(heading):
-    block, = document.blocks("how-to/migrate-from-vmware.md", heading)
+    section = document.blocks("guide/importing.md", "From VMware")
+    block, = (block for block in section if block.heading == heading)
     return block.text
 
 

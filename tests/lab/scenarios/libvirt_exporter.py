@@ -31,7 +31,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 EXPORTER = "prometheus-libvirt-exporter"
 HOMES = {"vm1": "n1", "vm2": "n2"}
 DEADLINE = 60.0
-SETTINGS, _, QUERIES = document.blocks("how-to/set-up-monitoring.md", "Keep the history of VM load")
+SETTINGS, _, QUERIES = document.blocks("guide/access.md", "Keep the history of VM load")
 PROCESSORS, MEMORY, DISK, NETWORK, JOINED = QUERIES.text.split("\n\n")
 
 

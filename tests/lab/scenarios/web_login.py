@@ -2,7 +2,7 @@
 # ctest: full
 """Logins in a real browser: several tabs, a new password, and single sign-on.
 
-n1 runs Apache as docs/how-to/grant-access.md describes, with a simulated OpenID Connect provider.
+n1 runs Apache as docs/guide/access.md describes, with a simulated OpenID Connect provider.
 A local user forges its headers. On n2 a reader changes the password, which n3 must follow.
 """
 
@@ -70,7 +70,7 @@ def make_certificate(cluster, addresses):
 def follow_guide(cluster, hosts, pem, key):
     """Runs the guide on n1, in a copy of Debian's configuration of Apache."""
     node = cluster.node("n1")
-    secrets, settings, site, enable = document.blocks("how-to/grant-access.md", "Single sign-on")
+    secrets, settings, site, enable = document.blocks("guide/access.md", "Single sign-on")
     text = site.text
     for name, address in hosts.items():
         text = text.replace(name, address)
