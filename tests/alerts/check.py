@@ -6,8 +6,8 @@
 
 - promtool accepts the rules, and each alert fires only as tests/alerts/cases.yml specifies.
 - Each alarm in clusterd/notices/alarms.cc fires the alert of its runbook, with its own severity.
-- Each alert has a section on one page of docs/runbooks. Its runbook_url, the first table of that
-  page and the index agree with that section, and the table has the alert's highest severity.
+- Each alert has a section on one page of docs/runbooks, to which its runbook_url leads. The index
+  and the first table of each page are those that runbook_tables.py generates.
 - Alertmanager's inhibit rules are those that inhibit.py generates from the same file.
 - The metrics, labels and label values in rules and dashboards are documented in
   docs/reference/metrics.md. metrics_exporter_test.cc compares that page with a real scrape.
@@ -26,6 +26,7 @@ import yaml
 sys.dont_write_bytecode = True
 
 import inhibit  # noqa: E402
+import runbook_tables  # noqa: E402
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 RULES = "etc/prometheus/clusterd.rules.yml"
@@ -109,36 +110,18 @@ def check_rules(rules, cases, metrics):
         yield f"{name}: a runbook in {ALARMS} needs a rule on clusterd:alarm, and vice versa"
 
 
-def highest_severities(alerts):
-    """Returns the highest severity of each alert, from its alarms and its rules."""
-    pairs = {("Clusterd" + runbook, severity) for _, severity, runbook in read_alarms()[0]}
-    pairs |= {(alert["alert"], alert.get("labels", {}).get("severity")) for alert in alerts}
-    return {name: severity for severity in ("info", "warning", "critical")
-            for name, found in pairs if found == severity}
-
-
 def check_runbooks(rules, runbooks):
     """Yields the differences between the alerts and the sections, which determine their pages."""
     alerts = [rule for rule in rules if "alert" in rule]
-    severities = highest_severities(alerts)
     pages = {}
     for page, text in sorted(runbooks.items()):
-        if page == "README":
-            continue
         where = f"{RUNBOOKS}/{page}.md"
-        names = re.findall(r"^## (Clusterd\w+)$", text, re.M)
-        for name in names:
+        for name in runbook_tables.sections(text):
             if name in pages:
                 yield f"{where}: {name} already has a section in {pages[name]}.md"
             if all(alert["alert"] != name for alert in alerts):
                 yield f"{where}: there is no alert {name}"
             pages[name] = page
-            row = f"| [{name}](#{name.lower()}) | {severities.get(name)} |"
-            if row not in text.split("\n## ")[0]:
-                yield f"{where}: the first table needs a row that begins with {row}"
-        listed = re.search(rf"^\| \[.*\]\({page}\.md\) \| (.*) \|$", runbooks["README"], re.M)
-        if not listed or set(listed[1].split(", ")) != set(names):
-            yield f"{RUNBOOKS}/README.md: the row of {page}.md must list {', '.join(names)}"
     for alert in alerts:
         name = alert["alert"]
         url = RUNBOOK_URL.format(pages.get(name), name.lower())
@@ -310,6 +293,7 @@ def problems(rules_text, cases, runbooks, dashboards):
     metrics = documented(read(METRICS))
     rules = [rule for group in yaml.safe_load(rules_text)["groups"] for rule in group["rules"]]
     found = [*check_rules(rules, cases["cases"], metrics), *check_runbooks(rules, runbooks)]
+    found += runbook_tables.problems(runbooks, rules)
     found += inhibit.problems([rule for rule in rules if "alert" in rule])
     for name, dashboard in dashboards.items():
         found += check_dashboard(name, dashboard, metrics)
@@ -335,8 +319,10 @@ def selftest(rules_text, cases, runbooks, dashboards):
         "a missing runbook": (rules_text, {k: v for k, v in runbooks.items() if k != "quorum"}),
         "a section without an alert": edited("quorum", "## The", "## ClusterdOther\n## The"),
         "a second section": edited("quorum", "## The", "## ClusterdNotSynced\n## The"),
-        "a wrong severity in a runbook": edited("quorum", "| critical |", "| warning |"),
-        "an incomplete index": edited("README", ", ClusterdNotSynced", ""),
+        "a wrong severity in a runbook": edited("quorum", "| critical ", "| warning "),
+        "an outdated delay in a runbook": (rules_text.replace("for: 2h", "for: 1h"), runbooks),
+        "a runbook without its table": edited("quorum", runbook_tables.MARKER, ""),
+        "an outdated index": edited("quorum", "# Quorum and", "# Votes and"),
         "a label that an inhibit rule needs": (
             rules_text.replace("without (code) (", "without (code, node) ("), runbooks),
         "a false alarm": (rules_text.replace('replica_state{state="unknown"}',
