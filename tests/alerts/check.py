@@ -66,9 +66,9 @@ def is_alarm_rule(alert):
 
 
 def documented(page):
-    """Returns {metric: (labels, description)} from the tables of the metrics reference."""
+    """Returns {metric: (labels, notes)} from the tables of the metrics reference."""
     rows = [line.split("|") for line in page.splitlines() if line.startswith("| `clusterd_")]
-    return {row[1].strip(" `"): (set(re.findall(r"`(\w+)`", row[3])), row[4]) for row in rows}
+    return {row[1].strip(" `"): (set(re.findall(r"`(\w+)`", row[3])), row[5]) for row in rows}
 
 
 def check_expression(where, expression, metrics):

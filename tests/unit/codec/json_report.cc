@@ -1,11 +1,13 @@
-// Checks that the JSON has exactly the shapes that docs/reference/api.md documents.
+// Tests the JSON of reports, and generates its outlines and tables in docs/reference/api.md.
 #include "clusterd/codec/json_report.h"
 
-#include <fstream>
+#include <algorithm>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <sstream>
 
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/json_schemas.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
@@ -13,7 +15,7 @@
 #include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
-#include "tests/support/source_file.h"
+#include "tests/support/generated_parts.h"
 #include "tests/unit/formats/filled_report.h"
 
 namespace json_report_test {
@@ -23,31 +25,64 @@ namespace {
 using namespace clusterd;
 using Json = nlohmann::ordered_json;
 
-// Returns the nested keys in the notation of docs/reference/api.md, which does not expand notices.
-std::string shape(const Json& json) {
-  if (json.is_array()) return "[" + (json.empty() ? "" : shape(json[0])) + "]";
-  if (!json.is_object() || json.contains("args")) return "";
+// Returns the nested keys of a schema, and only the name of a component that it refers to.
+std::string outline(const Json& schema) {
+  if (schema.contains("allOf")) return outline(schema.at("allOf").at(0));
+  if (schema.contains("items")) return "[" + outline(schema.at("items")) + "]";
+  if (schema.contains("$ref")) {
+    const auto path = schema.at("$ref").get<std::string>();
+    const std::string name = path.substr(path.rfind('/') + 1);
+    return name.starts_with("Optional") ? name.substr(8) : name;
+  }
+  if (!schema.contains("properties")) return schema.at("type") == "object" ? "{}" : "";
   std::string text;
-  for (const auto& [key, value] : json.items()) {
-    const std::string below = shape(value);
-    text += (text.empty() ? "\"" : ", \"") + key + "\"" + (below.empty() ? "" : ": " + below);
+  for (const auto& item : schema.at("properties").items()) {
+    const std::string below = outline(item.value());
+    text += (text.empty() ? "\"" : ", \"") + item.key() + (below.empty() ? "\"" : "\": " + below);
   }
   return "{" + text + "}";
 }
 
-// Returns whether docs/reference/api.md contains the shape, ignoring line breaks and indentation.
-bool documented(const std::string& wanted) {
-  std::ifstream in(test::source_file("docs/reference/api.md"));
-  std::stringstream all;
-  all << in.rdbuf();
-  std::string flat;
-  for (const char c : all.str()) {
-    if (c != '\n') flat += c;
-    if (c == '\n' && !flat.empty() && flat.back() != ' ') flat += ' ';
-    while (flat.size() > 1 && flat.back() == ' ' && flat[flat.size() - 2] == ' ') flat.pop_back();
+// Breaks an outline after commas, and indents each line by its depth.
+std::string wrapped(const std::string& text) {
+  std::string done;
+  std::string line;
+  std::size_t depth = 0;
+  std::istringstream pieces(text);
+  for (std::string piece; std::getline(pieces, piece, ',');) {
+    if (line.size() + piece.size() >= 100) {
+      done += line + "\n";
+      line.assign(2 * depth - 1, ' ');
+    }
+    line += piece + (pieces.eof() ? "" : ",");
+    depth += static_cast<std::size_t>(std::ranges::count(piece, '{'));
+    depth -= static_cast<std::size_t>(std::ranges::count(piece, '}'));
   }
-  INFO("docs/reference/api.md should have: " << wanted);
-  return flat.find(wanted) != std::string::npos;
+  return done + line + "\n";
+}
+
+// Returns a row for the key `path` and for each nested key, if it has a description, named values
+// or a note.
+std::string key_rows(const std::string& path, const Json& schema,
+                     const std::vector<test::TableRow>& rows) {
+  const Json& element = schema.contains("items") ? schema.at("items") : schema;
+  std::string values;
+  for (const Json& value : element.value("enum", Json::array())) {
+    if (value.is_null()) continue;
+    values += (values.empty() ? "" : ", ") + test::backticked(value.get<std::string>());
+  }
+  std::string meaning = schema.value("description", "");
+  if (!values.empty()) meaning += (meaning.empty() ? "Values: " : " Values: ") + values + ".";
+  const std::string note = test::note_of(rows, test::backticked(path));
+  std::string text;
+  if (!path.empty() && !(meaning + note).empty()) {
+    text = test::table_line({test::backticked(path), meaning, note});
+  }
+  if (!element.contains("properties")) return text;
+  for (const auto& item : element.at("properties").items()) {
+    text += key_rows((path.empty() ? "" : path + ".") + item.key(), item.value(), rows);
+  }
+  return text;
 }
 
 Notice some_notice() {
@@ -89,37 +124,27 @@ TEST_CASE("json: a history event has the keys of its notice at the top level") {
         R"("by":null})");
 }
 
-TEST_CASE("json: a status has the documented shape") {
-  StatusReport report;
-  report.reserve = some_reserve();
-  report.nodes.resize(1);
-  report.nodes[0].capacity = {1, 1};
-  report.nodes[0].votes = {1, 2};
-  report.nodes[0].fence_devices.push_back({"bmc", Power::on, true});
-  report.nodes[0].watchdog = WatchdogReport{};
-  report.nodes[0].storages.emplace_back();
-  report.nodes[0].conditions.emplace_back();
-  report.vms.resize(1);
-  report.vms[0].downtime = DowntimeReport{};
-  report.vms[0].migration_progress = MigrationProgressReport{};
-  report.vms[0].start_blocked.emplace();
-  report.vms[0].hold.emplace();
-  report.vms[0].recovery.emplace();
-  report.vms[0].firmware.emplace();
-  report.vms[0].snapshots.emplace();
-  report.vms[0].fault_tolerance.emplace();
-  report.vms[0].definition.drift.emplace_back();
-  report.undeclared.resize(1);
-  report.operations.resize(1);
-  report.mirrors = {test::filled<MirrorReport>(0)};
-  const Json json = Json::parse(to_json(report));
-  CHECK(documented(shape(json.at("cluster").at("reserve"))));
-  CHECK(documented(shape(json.at("nodes"))));
-  CHECK(documented(shape(json.at("vms"))));
-  CHECK(documented(shape(json.at("operations"))));
-  CHECK(documented(shape(json.at("undeclared"))));
-  CHECK(documented(shape(json.at("mirrors"))));
-  CHECK(documented(shape(json.at("coverage"))));
+// The argument of a part lists components of the OpenAPI document. In the table, the keys of all
+// but the first begin with the name of their component.
+TEST_CASE("reference: the outlines and tables of JSON documents are up to date") {
+  const Json schemas = Json::parse(api_schemas());
+  std::set<std::string> listed;
+  const auto generate = [&](const std::string& argument, const std::vector<test::TableRow>& rows) {
+    std::string outlines;
+    std::string table;
+    std::istringstream names(argument);
+    for (std::string name; names >> name;) {
+      table += key_rows(outlines.empty() ? "" : name, schemas.at(name), rows);
+      outlines += wrapped(name + " = " + outline(schemas.at(name)));
+      listed.insert(name);
+    }
+    return "```\n" + outlines + "```\n\n| Key | Description | Notes |\n|---|---|---|\n" + table;
+  };
+  test::check_generated_parts("docs/reference/api.md", generate);
+  for (const auto& item : schemas.items()) {
+    INFO("a part of the page must list " << item.key());
+    CHECK((listed.contains(item.key()) || item.key().starts_with("Optional")));
+  }
 }
 
 TEST_CASE("json: a node has its CPU, and a null pool if the CPU is unknown") {
@@ -141,7 +166,7 @@ TEST_CASE("json: an unknown reserve is null") {
   CHECK(Json::parse(to_json(StatusReport{})).at("cluster").at("reserve").is_null());
 }
 
-TEST_CASE("json: a forecast has the documented shape") {
+TEST_CASE("json: a forecast has all its keys and values") {
   ForecastReport report;
   report.feasible = false;
   report.actions = {{"web1", ActionKind::start, "n1", "n4"},
@@ -152,10 +177,6 @@ TEST_CASE("json: a forecast has the documented shape") {
   report.staying = {{"old", "n1", some_notice()}};
   report.reserve = some_reserve();
   const std::string text = to_json(report);
-  const Json json = Json::parse(text);
-  CHECK(documented(shape(json.at("actions"))));
-  CHECK(documented(shape(json.at("unplaced"))));
-  CHECK(documented(shape(json.at("staying"))));
   const std::string why = notice_json(some_notice()).dump();
   CHECK(text ==
         R"({"feasible":false,"blocked_by":null,"unrecovered":[],)"

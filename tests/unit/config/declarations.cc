@@ -2,14 +2,21 @@
 
 #include <filesystem>
 #include <fstream>
+#include <map>
+#include <set>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/generate_domains.h"
+#include "clusterd/config/node_settings.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/quantity.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/render.h"
 #include "tests/support/catch.h"
+#include "tests/support/generated_parts.h"
 #include "tests/support/source_file.h"
 #include "tests/support/temporary_folder.h"
 
@@ -570,31 +577,161 @@ TEST_CASE("declarations: the example of a recovery site has no findings") {
   CHECK(check(merge(Configuration{}, loaded.declarations)).empty());
 }
 
-TEST_CASE("declarations: the example has no findings, and all its keys are documented") {
+TEST_CASE("declarations: the example has no findings") {
   const std::string file = test::source_file("etc/examples/cluster.yaml");
   LoadedDeclarations loaded = load_declarations(file, {});
   REQUIRE(loaded.errors.empty());
   CHECK(generate_domains(loaded.declarations, {}, {}).empty());
   CHECK(check(merge(Configuration{}, loaded.declarations)).empty());
-  std::ifstream in(test::source_file("docs/reference/configuration.md"));
-  const std::string manual{std::istreambuf_iterator<char>(in), {}};
-  for (const auto& [path, place] : loaded.places) {
-    const std::string key = path.substr(path.rfind('.') + 1);
-    if (key.empty() || key.find('[') != key.npos || path.find(".labels.") != path.npos) continue;
-    const bool own_name = loaded.declarations.vms.contains(key) ||
-                          loaded.declarations.nodes.contains(key) ||
-                          loaded.declarations.profiles.contains(key) ||
-                          loaded.declarations.storage.contains(key) ||
-                          loaded.declarations.repositories.contains(key) ||
-                          loaded.declarations.fence_devices.contains(key);
-    const bool agents = path.find(".options.") != path.npos || path.find(".secrets.") != path.npos;
-    const bool sites = loaded.declarations.sites.contains(key) ||
-                       loaded.declarations.recovery_plans.contains(key) ||
-                       path.find(".disks.") != path.npos || path.find(".bridges.") != path.npos;
-    if (own_name || agents || sites) continue;
-    INFO(path);
-    CHECK((manual.find("`" + key + "`") != std::string::npos ||
-           manual.find("`placement." + key + "`") != std::string::npos));
+}
+
+namespace {
+
+// The cells of a key in the reference. An empty one is left to the page.
+struct KeyCells {
+  std::string type;
+  std::string initial;
+};
+
+// Returns a number as a user would write it.
+std::string literal(std::uint64_t value, schema::Kind kind) {
+  std::string text = format_quantity(value, kind);
+  if (value == 0 && kind != schema::Kind::percent) text = "0";
+  if (kind == schema::Kind::factor && text.ends_with("00")) text.resize(text.size() - 2);
+  return test::backticked(text);
+}
+
+// Returns the name of a value type in the reference, with the range if it is not the type's own.
+std::string scalar_type(const schema::Format& format, const std::string& plural) {
+  using schema::Kind;
+  const auto bound = [&](std::uint64_t value) {
+    return format.kind == Kind::count ? std::to_string(value) : literal(value, format.kind);
+  };
+  const auto ranged = [&](const std::string& name, bool is_open) {
+    std::string text = name + plural;
+    if (!is_open) text += ", " + bound(format.min) + " to " + bound(format.max);
+    if (is_open && format.min != 0) text += ", from " + bound(format.min);
+    return format.allows_zero ? text + ", or " + bound(0) : text;
+  };
+  const std::string length = " of up to " + std::to_string(format.max) + " bytes";
+  switch (format.kind) {
+    case Kind::implied:
+      return "boolean" + plural;
+    case Kind::count:
+      return format.is_nullable ? "limit" : ranged("integer", false);
+    case Kind::duration:
+      return ranged("duration", format.max == schema::formats::kDelay.max);
+    case Kind::size:
+      return ranged("size", format.max == limits::kMemory);
+    case Kind::factor:
+      return "factor" + plural;
+    case Kind::percent:
+      return ranged("percentage", false);
+    case Kind::name:
+      return "name" + plural;
+    case Kind::text:
+    case Kind::label_value:
+      return "string" + plural + (format.max == limits::kDetail ? "" : length);
+    case Kind::path:
+      return "path" + plural;
+    case Kind::address:
+      return plural.empty() ? "IP address" : "IP addresses";
+    case Kind::network:
+      return "CIDR network" + plural;
+    case Kind::host:
+      return "name or IP address";
+    case Kind::label:
+      return "label" + plural;
+  }
+  return {};
+}
+
+// Adds the cells of the key `path` and of all keys below it. `value` is its default, if it has one.
+template <class T>
+void add_keys(std::map<std::string, KeyCells>& keys, const std::string& path, const T* value,
+              const schema::Format& format = {}, const std::string& plural = "") {
+  using namespace serialize_detail;
+  KeyCells& cells = keys[path];
+  if constexpr (is_optional<T>::value) {
+    add_keys(keys, path, value && *value ? &**value : nullptr, format, plural);
+    if (value && !*value && format.is_nullable) cells.initial = "`null`";
+  } else if constexpr (schema::Section<T>) {
+    const T defaults{};
+    schema::for_each_key(value ? *value : defaults, [&](const auto& key) {
+      add_keys(keys, path + "." + key.path(), &key.value, key.format);
+    });
+  } else if constexpr (std::is_enum_v<T>) {
+    for (const std::string_view name : yaml_values(T{})) {
+      cells.type += (cells.type.empty() ? "" : ", ") + test::backticked(name);
+    }
+    if (value) cells.initial = test::backticked(yaml_value(*value));
+  } else if constexpr (std::is_same_v<T, Duration>) {
+    const auto ms = static_cast<std::uint64_t>(value ? value->count() : 0);
+    add_keys(keys, path, value ? &ms : nullptr, format, plural);
+  } else if constexpr (std::is_same_v<T, bool>) {
+    cells = {scalar_type(format, plural), !value ? "" : *value ? "`true`" : "`false`"};
+  } else if constexpr (std::is_integral_v<T>) {
+    cells.type = scalar_type(format, plural);
+    if (value && format.contains(*value)) cells.initial = literal(*value, format.kind);
+  } else if constexpr (is_text<T>) {
+    cells.type = scalar_type(format, plural);
+    if (value && !value->empty()) cells.initial = test::backticked(*value);
+  } else if constexpr (is_map<T>::value || is_list<T>::value || is_set<T>::value) {
+    bool is_limited = format.max_items != limits::kElements;
+    if constexpr (is_map<T>::value) {
+      add_keys<typename T::mapped_type>(keys, path, nullptr, format, "s");
+      is_limited = is_limited && is_text<typename T::mapped_type>;
+    } else {
+      add_keys<typename T::value_type>(keys, path, nullptr, format, "s");
+    }
+    const std::string limit = is_limited ? "up to " + std::to_string(format.max_items) + " " : "";
+    const std::string name = is_map<T>::value ? "mapping" : "list";
+    if (!cells.type.empty()) cells.type = name + plural + " of " + limit + cells.type;
+    if (is_list<T>::value && format.is_confidential) cells.type = "command" + plural;
+  }
+  if (format.is_required) cells.initial = "Required";
+}
+
+}  // namespace
+
+// The argument of a part is the path of a mapping, without the names of objects. The page supplies
+// the order of the rows, their descriptions, the types that are links to a special syntax, and the
+// defaults that are not in the section's struct.
+TEST_CASE("reference: the tables of configuration keys are up to date") {
+  // These keys have custom readers.
+  std::map<std::string, KeyCells> keys = {{"vms.health.preset", {}},
+                                          {"settings.virt_type", {}},
+                                          {"settings.web_config", {}},
+                                          {"settings.web_proxy_secret_file", {}},
+                                          {"settings.alert_token_file", {}}};
+  add_keys<ClusterSettings>(keys, "cluster", nullptr);
+  add_keys<NodeSettings>(keys, "settings", nullptr);
+  for_each_section([&]<class Map>(const SectionRow<Map>& row) {
+    if (row.key != "profiles") add_keys<Map>(keys, std::string(row.key), nullptr);  // as in vms
+  });
+  std::set<std::string> tables;
+  const auto generate = [&](const std::string& mapping, const std::vector<test::TableRow>& rows) {
+    tables.insert(mapping);
+    std::string text = "| Key | Type | Default | Description |\n|---|---|---|---|\n";
+    for (test::TableRow row : rows) {
+      const std::string path = mapping + "." + row[0].substr(1, row[0].size() - 2);
+      INFO(path << " must be a key that has one row, with a description");
+      REQUIRE((keys.contains(path) && row.size() == 4 && !row[3].empty()));
+      const KeyCells cells = keys.extract(path).mapped();
+      if (!cells.type.empty() && !row[1].starts_with("[")) row[1] = cells.type;
+      if (!cells.initial.empty()) row[2] = cells.initial;
+      text += test::table_line(row);
+    }
+    return text;
+  };
+  const std::string page = test::check_generated_parts("docs/reference/configuration.md", generate);
+  for (const auto& [path, cells] : keys) {
+    const auto dot = path.rfind('.');
+    if (dot == path.npos || path.ends_with(".description")) continue;
+    const std::string name = path.substr(dot + 1);
+    const bool needs_row = tables.contains(path.substr(0, dot)) && !cells.type.empty();
+    INFO("the page must describe " << path << (needs_row ? " in a row" : ""));
+    CHECK((!needs_row && page.find(test::backticked(name)) != page.npos));
   }
 }
 

@@ -7,7 +7,7 @@
 #include "clusterd/notices/render.h"
 #include "resource-agents/backup/mover/catalog.h"
 #include "tests/support/catch.h"
-#include "tests/support/documented_metrics.h"
+#include "tests/support/generated_parts.h"
 #include "tests/unit/formats/filled_report.h"
 #include "tests/unit/formats/releases.h"
 
@@ -30,14 +30,17 @@ void add_values(const std::string& path, const nlohmann::json& json, SampleLines
   }
 }
 
-// Returns the words in the last code block of the page about notices.
+std::string reference_page(const std::string& name) {
+  std::ifstream in(source_file("docs/reference/" + name));
+  return {std::istreambuf_iterator<char>(in), {}};
+}
+
+// Returns the words in the code block of the section about rejections.
 SampleLines documented_rejections() {
-  std::ifstream page(source_file("docs/reference/notices.md"));
+  const std::string page = reference_page("api.md");
+  std::istringstream words(page.substr(page.find("```text", page.find("### Rejections")) + 7));
   SampleLines codes;
-  for (std::string word; page >> word;) {
-    if (word == "```text") codes.clear();
-    if (!word.starts_with("```")) codes.insert(word);
-  }
+  for (std::string word; words >> word && word != "```";) codes.insert(word);
   return codes;
 }
 
@@ -82,9 +85,14 @@ TEST_CASE("formats: alarms and rejections keep their codes and arguments") {
   check_kept("notices.txt", lines);
 }
 
-// metrics_exporter_test.cc checks that the documented metrics are the exported ones.
+// metrics_exporter_test.cc generates the rows from the exported metrics.
 TEST_CASE("formats: metrics keep their names and types") {
-  check_kept("metrics.txt", documented_metrics());
+  SampleLines lines;
+  for (const TableRow& row : table_rows(reference_page("metrics.md"))) {
+    if (!row[0].starts_with("`clusterd_")) continue;
+    lines.insert(row[0].substr(1, row[0].size() - 2) + " " + row.at(1));
+  }
+  check_kept("metrics.txt", lines);
 }
 
 TEST_CASE("formats: restore points keep their tags in restic") {

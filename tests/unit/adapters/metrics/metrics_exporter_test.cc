@@ -11,13 +11,14 @@
 #include <array>
 #include <cstdio>
 #include <fstream>
+#include <regex>
 #include <set>
 #include <sstream>
 #include <thread>
 
 #include "clusterd/adapters/http/http_server.h"
 #include "tests/support/catch.h"
-#include "tests/support/documented_metrics.h"
+#include "tests/support/generated_parts.h"
 
 namespace metrics_exporter_test {
 
@@ -131,6 +132,7 @@ MetricsSnapshot snapshot() {
   now.synced = true;
   now.epoch = 12;
   now.active_alarms[{{"code", "alarm_vm_down"}, {"vm", "db1"}}] = 1;
+  now.active_alarms[{{"code", "x"}, {"severity", "x"}, {"runbook", "x"}, {"scope", "x"}}] = 1;
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
   now.nodes = {{"n1", NodeStatus::online, {64ULL << 30, 32}, {16ULL << 30, 8}},
                {"n2", NodeStatus::daemon_down}};
@@ -186,23 +188,54 @@ std::string full_page(const Served& metrics) {
   return scrape(metrics);
 }
 
-// Returns "NAME TYPE" for each clusterd metric on the page.
-std::set<std::string> families(const std::string& page) {
-  std::set<std::string> found;
+struct Family {
+  std::string name;
+  std::string help;
+  std::string type{};
+  std::string labels{};  // those of all its series, in backticks
+};
+
+std::vector<Family> families(const std::string& page) {
+  const std::regex header(R"(# (HELP|TYPE) (\w+) (.*))");
+  const std::regex label(R"([{,](?!le=)(\w+)=")");
+  std::vector<Family> found;
   std::istringstream lines(page);
   for (std::string line; std::getline(lines, line);) {
-    if (line.rfind("# TYPE clusterd_", 0) == 0) found.insert(line.substr(7));
+    if (std::smatch match; std::regex_match(line, match, header)) {
+      if (match[1] == "HELP") found.push_back({match[2], match[3]});
+      if (match[1] == "TYPE") found.back().type = match[3];
+      continue;
+    }
+    for (std::sregex_iterator at(line.begin(), line.end(), label), end; at != end; ++at) {
+      const std::string name = test::backticked(at->str(1));
+      std::string& labels = found.back().labels;
+      if (labels.find(name) == labels.npos) labels += (labels.empty() ? "" : ", ") + name;
+    }
   }
   return found;
 }
 
 }  // namespace
 
-TEST_CASE("metrics: the reference lists exactly the exported metrics and their types") {
+// The argument of a part is a regular expression for the start of a name after "clusterd_". A
+// metric belongs to the first part that matches.
+TEST_CASE("reference: the tables of metrics are up to date") {
   const Served metrics;
-  const auto exported = families(full_page(metrics));
-  CHECK(exported.size() > 15);
-  CHECK(test::documented_metrics() == exported);
+  std::vector<Family> unlisted = families(full_page(metrics));
+  const auto generate = [&](const std::string& start, const std::vector<test::TableRow>& rows) {
+    const std::regex pattern("clusterd_(" + start + ").*");
+    const auto belongs = [&](const Family& one) { return std::regex_match(one.name, pattern); };
+    std::string text = "| Metric | Type | Labels | Help | Notes |\n|---|---|---|---|---|\n";
+    for (const Family& one : unlisted) {
+      if (!belongs(one)) continue;
+      const std::string name = test::backticked(one.name);
+      text += test::table_line({name, one.type, one.labels, one.help, test::note_of(rows, name)});
+    }
+    std::erase_if(unlisted, belongs);
+    return text;
+  };
+  test::check_generated_parts("docs/reference/metrics.md", generate);
+  for (const Family& one : unlisted) FAIL_CHECK("no part of the page matches " << one.name);
 }
 
 TEST_CASE("metrics: an incomplete restore test has no time of a last success") {
