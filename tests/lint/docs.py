@@ -19,8 +19,10 @@ import tempfile
 sys.dont_write_bytecode = True
 from layers import REPOSITORY, files_of  # noqa: E402
 
-PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference|design)/[a-z./\d-]+\.md")
-SECTION = re.compile(r"\b(docs/design/[a-z-]+\.md)#([\w-]+)")
+# The folders how-to and explanation are listed so that a mention of their former pages is found.
+FOLDERS = "tutorial|guide|runbooks|reference|design|development|how-to|explanation"
+PAGE = re.compile(rf"\b(?:(?:{FOLDERS})/[a-z./\d_-]+|(?<=\bdocs/)(?:install|failures))\.md")
+SECTION = re.compile(r"\b(docs/[a-z/-]+\.md)#([\w-]+)")
 DECISION = re.compile(r"ecisions?[\s/#]+(?:[a-z-]+\.md#)?(0\d{3})")
 RULE = r"[SLRJDVMFP][1-9]\d?"
 # A string that begins like a rule is data, such as the header of an image, except in a mutant.
@@ -35,7 +37,7 @@ LIBVIRT = re.compile(r"\bxml\b|\bvirsh\b|\bdomain:|<domain\b", re.I)
 ADOPTION = re.compile(r"^#+ Adopt .*?(?=^#+ |\Z)", re.M | re.S)
 # A reader only runs this program, which queries libvirt.
 PROGRAM = "etc/examples/migration-certificates"
-LIMITATIONS = "docs/explanation/limitations.md"
+LIMITATIONS = "docs/failures.md"
 CAVEATS = re.compile(r"^#+ (Limitations|Known defects)$", re.M)
 
 
@@ -44,7 +46,7 @@ def unlisted_caveats(root):
     index = root / LIMITATIONS
     links = re.findall(r"\]\(([^#:)]+)#([^)]+)\)", index.read_text("utf-8"))
     linked = {((index.parent / path).resolve(), anchor) for path, anchor in links}
-    for page in sorted(root.glob("docs/**/*.md")):
+    for page in sorted(set(root.glob("docs/**/*.md")) - {index}):
         for heading in CAVEATS.findall(page.read_text("utf-8")):
             if (page.resolve(), heading.lower().replace(" ", "-")) not in linked:
                 yield f'{LIMITATIONS} has no link to "{heading}" in {page.relative_to(root)}'
@@ -120,27 +122,29 @@ def installed_problems():
 
 
 def selftest():
+    sample = "docs/" + "a.md"
     valid = {name: pathlib.Path(REPOSITORY, name).read_text("utf-8")
              for name in ("mkdocs.yml", "packaging/docs_site.py")}
     valid["docs/README.md"] = ("# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
-                               "- [A](a.md)\n- [Limits](explanation/limitations.md)\n"
+                               "- [A](a.md)\n- [Limits](failures.md)\n"
                                "- [Design](design/README.md)\n")
     valid[DESIGN_INDEX] = "# Design\n| [Log](log.md) | The log | R1 to R2, S1 |\n"
     valid["docs/design/log.md"] = "# Log\n## R1: A\n## R2: B\n## Recordings\n| S1 | C |\n"
     valid["b.cc"] = '// R2, S1 and docs/design/log.md#recordings\nauto magic = "P6";\n'
-    valid["docs/a.md"] = "# A\n## Limitations\n"
-    valid[LIMITATIONS] = "# Limits\n[A](../a.md#limitations)\n"
+    valid[sample] = "# A\n## Limitations\n"
+    valid[LIMITATIONS] = "# Limits\n## Limitations\n[A](a.md#limitations)\n"
     valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n## Adopt it\nvirsh\n"
     # The references are split, so that this file passes the check.
     broken = {"README.md": "# A `b_c`\n[a](gone.md) [b](#lost) ![c](gone.png) <img src=x>\n",
               "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md",
               "etc/examples/a.xml": "# Adopt it\n# Start it\nvirsh",
-              "docs/a.md": "# A\n## Limitations\n## Known defects\n",
+              sample: "# A\n## Limitations\n## Known defects\n",
               "b.cc": "// R" + "98, docs/design/log.md#" + "moved (decision\n// " + "0998)",
-              "a.toml": 'rule = "R' + '97"', "docs/design/vms.md": "# VMs\n## R1: D\n"}
+              "a.toml": 'rule = "R' + '97"', "docs/design/vms.md": "# VMs\n## R1: D\n",
+              "a.sh": "# guide/" + "lost.md, docs/" + f"install.md, {sample}#renamed"}
     faults = ("gone.md", "#lost", "gone.png", "<img", "orphan.md", "0999", "old.md", '"xml"',
               '"virsh"', '"Known defects"', "R98", "R97", "#moved", "0998", "vms.md disagree",
-              "R1 2 times")
+              "R1 2 times", "lost.md", "install.md", "#renamed")
     for files, expected in ((valid, ()), (valid | broken, faults)):
         with tempfile.TemporaryDirectory() as folder:
             root = pathlib.Path(folder)

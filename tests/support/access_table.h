@@ -1,5 +1,5 @@
 // Every control request, with the least privileged principal that may send it. The tests of the
-// control socket and of the HTTP API both run this table. SECURITY.md has the same in words.
+// control socket and of the HTTP API both run this table. docs/design/hardening.md repeats it.
 #pragma once
 
 #include <string>

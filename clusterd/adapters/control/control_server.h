@@ -49,7 +49,7 @@ struct RoleLimits {
   std::size_t buffered_bytes_per_uid;
   std::size_t buffered_bytes;
 };
-// Returns the limits of a class, as SECURITY.md lists them.
+// Returns the limits of a class, as docs/design/hardening.md lists them.
 [[nodiscard]] RoleLimits limits_of(ClientClass client_class);
 
 enum class ClientFault { malformed, not_permitted, too_many_clients, slow_client };

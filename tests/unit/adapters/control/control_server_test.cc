@@ -266,7 +266,7 @@ TEST_CASE("control: every request is accepted from exactly the roles in the acce
     // The main loop never handles a request of a reader.
     if (row.permits(Who::reader)) CHECK(kind == RequestKind::state_query);
   }
-  INFO("a new request type needs a row in the access table and in SECURITY.md");
+  INFO("a new request type needs a row in the access table and in docs/design/hardening.md");
   CHECK(types.size() == std::variant_size_v<ControlRequest>);
 }
 
