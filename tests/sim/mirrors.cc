@@ -141,8 +141,10 @@ void SimMirrors::let_guests_write(SimMirror& mirror) {
       // (H1).
       if (mirror.drbd.is_silent(end)) guest.last_fault = env.sim.queue.now();
       if (faults.idle_guests) continue;
-      mirror.drbd.write(end, [&host, writer = vm, process = guest.process] {
-        return host.active(writer) && host.domains.at(writer).process == process;
+      // QEMU drains a disk before it reports the removal, so no write completes for a guest later.
+      mirror.drbd.write(end, [&host, &mirror, writer = vm, process = guest.process] {
+        return host.active(writer) && host.domains.at(writer).process == process &&
+               has_disk(host.domains.at(writer).devices, mirror.device);
       });
     }
   }
