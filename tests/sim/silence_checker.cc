@@ -5,6 +5,8 @@
 
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/notices/mirrors.h"
 #include "clusterd/notices/render.h"
 #include "tests/sim/cluster.h"
 
@@ -16,9 +18,7 @@ constexpr SimTime kSilenceMargin = std::chrono::seconds(30);
 // A node that fails right after the first answer may not have logged its proof.
 constexpr SimTime kTimeToRemember = std::chrono::seconds(20);
 
-bool has_alarm_about(const SimNode& authority, const std::string& vm) {
-  const StatusReport status = report_current_status(authority.state(), authority.local(),
-                                                    authority.cluster_time(), nullptr);
+bool has_alarm_about(const StatusReport& status, const std::string& vm) {
   const auto names_vm = [&](const Notice& alarm) {
     return alarm.code().starts_with("alarm_vm_") && render(alarm).find(vm) != std::string::npos;
   };
@@ -27,6 +27,12 @@ bool has_alarm_about(const SimNode& authority, const std::string& vm) {
   };
   return std::ranges::any_of(status.alarms, names_vm) ||
          std::ranges::any_of(status.acknowledged, is_acknowledged);
+}
+
+std::string reported_health(const StatusReport& status, const std::string& vm) {
+  const VmReport& report = *std::ranges::find(status.vms, vm, &VmReport::name);
+  return ": it is " + std::string(name_of(report.state)) + " and " +
+         std::string(name_of(report.health)) + (report.reason ? ", " + render(*report.reason) : "");
 }
 
 }  // namespace
@@ -54,7 +60,9 @@ void SilenceChecker::examine(const SimNode& authority) {
     const HistoryEvent& event = next->second;
     const bool follows_failure =
         event.cause == Cause::restart_in_place || event.cause == Cause::relocation;
-    const bool renews = event.kind == EventKind::command ||
+    // A mirror has held the guest's I/O until then, so its failed checks are counted again.
+    const bool was_held = event.notice == notice::mirror_became_stale;
+    const bool renews = event.kind == EventKind::command || was_held ||
                         (event.kind == EventKind::vm_starting && !follows_failure);
     if (!event.vm || !guests_.contains(*event.vm)) continue;
     Guest& guest = guests_.at(*event.vm);
@@ -71,8 +79,11 @@ void SilenceChecker::examine(const SimNode& authority) {
     observe(authority, id, vm, guest);
     const SimTime allowed = SimTime(policy.boot_grace) + kSilenceMargin;
     if (std::max(guest.agent.silent, guest.app.silent) <= allowed) continue;
-    if (!has_alarm_about(authority, vm.name)) {
-      cluster_.checkers().fail("H3", vm.name + " has been silent for too long without an alarm");
+    const StatusReport status =
+        report_current_status(state, authority.local(), authority.cluster_time(), nullptr);
+    if (!has_alarm_about(status, vm.name)) {
+      cluster_.checkers().fail("H3", vm.name + " has been silent for too long without an alarm" +
+                                         reported_health(status, vm.name));
     }
     guest.limit_silence(allowed - 4 * kSilenceInterval);  // a status is expensive
   }
