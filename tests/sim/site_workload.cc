@@ -14,6 +14,7 @@
 #include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
@@ -609,6 +610,14 @@ void SiteWorkload::rehearse_failover() {
     const bool worked = reply != nullptr && reply->code == ReplyCode::done &&
                         !has_left_vm_off(site, cluster.node(1).state(), name);
     if (worked == (check.code == ReplyCode::done) || home_.violated()) continue;
+    // Without faults, a result may be unknown only if no node can open all replicas of the plan.
+    const auto is_out_of_reach = [](const Notice& one) {
+      return one == notice::replica_out_of_reach;
+    };
+    if (check.notices.front() == notice::plan_check_unknown &&
+        std::ranges::any_of(check.notices, is_out_of_reach)) {
+      continue;
+    }
     cluster.checkers().fail(
         "V12",
         fmt::format("site check of {} is {}, but its failover {}", name, describe_reply(check),

@@ -261,6 +261,20 @@ std::map<std::string, FailoverFindings> failover_findings(const ClusterState& st
   return findings;
 }
 
+// Returns whether each replica that the receiving node cannot open is within reach of another node.
+// A failover passes the role on once the first node has activated the replicas that it can open.
+bool others_reach_replicas(const ClusterState& state, const PlanState& plan) {
+  return std::ranges::all_of(plan.vms, [&](const auto& member) {
+    if (replica_blocker(state, plan, member.first) != notice::replica_out_of_reach) return true;
+    return std::ranges::any_of(state.view.voters, [&](const auto& voter) {
+      const NodeId node = voter.first;
+      return node != plan.receiving_node->node && synced_member(state, node) != nullptr &&
+             !is_quorum_node(state, node) &&
+             !hard_exclusion(state, state.vms.at(member.first), node, NodePurpose::receive);
+    });
+  });
+}
+
 // Returns the problems of a failover that the standby has reported to this site, the owner.
 std::vector<Notice> reported_problems(const ClusterState& state, const std::string& name) {
   const OfferStatus* reported = standby_status(state, name);
@@ -342,7 +356,12 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan,
   std::erase_if(problems, is_only_warning);
   const std::string& standby = known->is_owner() ? known->site : state.name;
   Notice result = notice::plan_check_failed(plan, standby);
-  if (std::ranges::all_of(problems, is_missing_result)) {
+  // No node checks a replica that is out of reach. The owner cannot tell whether another has it.
+  const bool may_reach = known->is_owner() || others_reach_replicas(state, *known);
+  const auto is_undecided = [&](const Notice& problem) {
+    return is_missing_result(problem) || (may_reach && problem == notice::replica_out_of_reach);
+  };
+  if (std::ranges::all_of(problems, is_undecided)) {
     result = problems.empty() ? notice::plan_check_passed(plan, standby)
                               : notice::plan_check_unknown(plan, standby);
   }
