@@ -240,6 +240,22 @@ void Workload::quiet() {
   quiet_ = true;
 }
 
+// A stop that hung or lost its daemon may take effect after the cluster has settled. The VM cannot
+// restart on its drained node, and had no other node to go to, so unblock() must end the drain.
+bool Workload::wind_up() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return true;
+  const ClusterState& state = best->state();
+  for (const auto& [number, event] : state.history) {
+    if (event.kind != EventKind::vm_stopping || !event.vm || !state.vms.contains(*event.vm))
+      continue;
+    for (const auto& [host, observed] : state.vms.at(*event.vm).holders) {
+      if (event.node == host.node && state.nodes.at(host.node).maintenance) return false;
+    }
+  }
+  return true;
+}
+
 // Undrains all nodes, and fences those whose fencing was cancelled.
 void Workload::restore_nodes(const SimNode& node) {
   for (const auto& [id, other] : node.state().nodes) {

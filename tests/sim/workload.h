@@ -15,6 +15,8 @@ class Workload final : public Actor {
   void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Disables all remaining scheduled commands.
   void quiet() override;
+  // Returns false while a drained node has a VM that an earlier stop may still end.
+  [[nodiscard]] bool wind_up() override;
   // Inspects every node and issues the commands that the cluster is waiting for.
   void unblock() override;
 

@@ -8,6 +8,7 @@
 #include "tests/sim/load.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/run.h"
+#include "tests/sim/workload.h"
 #include "tests/support/catch.h"
 
 namespace checkers_test {
@@ -572,6 +573,29 @@ TEST_CASE("checkers: L1 catches balancing that oscillates") {
   });
   REQUIRE(cluster.violated());
   CHECK(cluster.checkers().violation()->rule == "L1");
+}
+
+TEST_CASE("simulator: the operator ends a drain if a late stop could leave a VM without a node") {
+  SimOptions options;
+  options.nodes = 2;
+  options.vms = 1;
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap().empty());
+  const bool was_stopped = GENERATE(false, true);
+  if (was_stopped) {
+    cluster.request(NodeId(1), VmCommand{"vm1", VmCommandKind::restart, true});
+  }
+  for (const char* node : {"n2", "n1"}) {
+    cluster.request(NodeId(1), NodeCommand{node, NodeCommandKind::drain, true});
+  }
+  REQUIRE(cluster.settle(std::chrono::minutes(1)));
+  REQUIRE(cluster.authority()->state().nodes.at(NodeId(1)).maintenance);
+  Workload workload(cluster, 1);
+  // Other drains remain, so that the final checks cover them.
+  CHECK(workload.wind_up() == !was_stopped);
+  workload.unblock();
+  cluster.run_for(std::chrono::seconds(5));
+  CHECK(workload.wind_up());
 }
 
 TEST_CASE("simulator: equal seeds give equal runs, and different seeds differ") {
