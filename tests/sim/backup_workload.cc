@@ -423,17 +423,24 @@ void BackupWorkload::repair(const SimNode& via, VmId vm) {
   std::optional<RestoreRequest> request;
   if (newest != nullptr) request = restore_in_place(cluster_, via, vm, kVault, newest->id, false);
   if (!request || !std::ranges::includes(destinations_of(*request->order), partial)) {
-    // SiteWorkload repairs the disks that a reprotect has left behind.
-    if (cluster_.env().site != nullptr && cluster_.env().site->disk(vm).replica) return;
-    for (const std::string& source : partial) {
-      SimDisk& disk = world_.image(source);
-      disk = {.data = disk.data, .snapshots = disk.snapshots};
-    }
-    world_.expected.erase(vm);
-    request = RestoreRequest{known.name};
+    return repair_otherwise(via, vm);
   }
   request->discard_writes = true;
   cluster_.send(via.id(), std::move(*request));
+}
+
+void BackupWorkload::repair_otherwise(const SimNode& via, VmId vm) {
+  // SiteWorkload repairs the disks that a reprotect has left behind.
+  if (cluster_.env().site != nullptr && cluster_.env().site->disk(vm).replica) return;
+  const VmState& known = via.state().vms.at(vm);
+  for (const std::string& source : partial_disks_of(via.state(), known)) {
+    SimDisk& disk = world_.image(source);
+    disk = {.data = disk.data, .snapshots = disk.snapshots};
+  }
+  world_.expected.erase(vm);
+  RestoreRequest request{known.name};
+  request.discard_writes = true;
+  cluster_.send(via.id(), std::move(request));
 }
 
 void BackupWorkload::command_restore(Prng& prng) {
@@ -472,6 +479,22 @@ void BackupWorkload::unblock() {
       repair(*best, vm);
     }
   }
+}
+
+void BackupWorkload::clean_up() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  std::vector<VmId> blocked;
+  for (const auto& [vm, known] : best->state().vms) {
+    if (known.tombstone || !active_on(known)) continue;
+    if (restore_blocker(best->state(), vm, known) == notice::disk_partly_restored) {
+      blocked.push_back(vm);
+    }
+  }
+  if (blocked.empty()) return;
+  for (const VmId& vm : blocked) repair_otherwise(*best, vm);
+  cluster_.run_for(seconds(5));
+  finish_repairs(cluster_);  // a VM that can start again may also move
 }
 
 // ---- the final check ---------------------------------------------------------------------------

@@ -45,6 +45,9 @@ class BackupWorkload final : public Actor {
   void quiet() override;
   // Repeats the restores that have failed, as the runbook advises.
   void unblock() override;
+  // Repairs the partly restored disks that a running guest would receive at its next start. They
+  // do not keep the cluster from converging, but the VM would not return after a final check (D6).
+  void clean_up() override;
   // Requires a new point of every VM with a schedule, and then nothing left over (L1).
   void check(Prng& prng) override;
 
@@ -54,6 +57,7 @@ class BackupWorkload final : public Actor {
   [[nodiscard]] const SimJob* any_job(Prng& prng) const;
   void restore(const SimNode& via, VmId vm, Prng& prng);
   void repair(const SimNode& via, VmId vm);
+  void repair_otherwise(const SimNode& via, VmId vm);
   [[nodiscard]] std::string missing_backup(SimTime since) const;
 
   void repository_fault(Prng& prng);

@@ -2,6 +2,7 @@
 #include <chrono>
 #include <string>
 
+#include "tests/sim/backup_workload.h"
 #include "tests/sim/checkers.h"
 #include "tests/sim/devices.h"
 #include "tests/support/catch.h"
@@ -12,6 +13,7 @@ using namespace clusterd;
 using namespace clusterd::sim;
 using std::chrono::hours;
 using std::chrono::minutes;
+using std::chrono::seconds;
 
 namespace {
 
@@ -178,6 +180,42 @@ TEST_CASE("backup checkers: D6 catches a partly restored disk that boots or is b
     bench.checkers.on_point_sealed(job);
   }
   CHECK(bench.rule() == "D6");
+}
+
+TEST_CASE("backup workload: a partly restored disk that awaits the next start is repaired") {
+  SimOptions options;
+  options.vms = 1;
+  options.adjust = [](Declarations& all) {
+    all.repositories["vault"] = simulated_repository("vault");
+    declare_restorable_image(all, "vm1");
+    all.vms["vm1"].policy.backup = BackupPolicy{.repository = "vault", .every = Duration(0)};
+  };
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  const SimNode& via = cluster.node(1);
+  SimBackupWorld& world = cluster.env().world.backups;
+  world.job_time = seconds(8);
+  cluster.send(via.id(), BackupCommand{.vm = "vm1"});
+  cluster.run_for(minutes(1));
+  const SimPoint* point = world.repositories["vault"].find(vm_id(1), "");
+  REQUIRE(point != nullptr);
+  auto restore = restore_in_place(cluster, via, vm_id(1), "vault", point->id, false);
+  cluster.send(via.id(), std::move(restore.value()));
+  REQUIRE(cluster.run_until([&] { return world.image(kDisk).partial; }, minutes(1)));
+  world.repositories["vault"].fault = BackupError::repository_damaged;
+  cluster.run_for(seconds(10));
+  for (const char* disk : {"/san/other", kDisk}) {
+    cluster.request(via.id(), declare_device(via.state().config, "vm1", "disk/vda", disk));
+    cluster.run_for(minutes(1));
+    REQUIRE(cluster.unsettled() == "");
+  }
+  REQUIRE(world.image(kDisk).partial);
+
+  BackupWorkload workload(cluster);
+  workload.clean_up();
+  cluster.node(cluster.active_on(1).at(0)).power_off();
+  CHECK(cluster.run_until([&] { return cluster.all_run(); }, minutes(5)));
+  CHECK_FALSE(cluster.violated());
 }
 
 TEST_CASE("backup checkers: D7 catches a stop that does not end the backup") {
