@@ -1,5 +1,5 @@
 // Tasks: the common record of all long work, such as a backup, a switchover or a drain
-// (docs/explanation/tasks.md). What a task does is stored by the module of its kind.
+// (docs/design/disks.md#tasks). What a task does is stored by the module of its kind.
 #pragma once
 
 #include <cstddef>

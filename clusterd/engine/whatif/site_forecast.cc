@@ -356,7 +356,7 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan,
   std::erase_if(problems, is_only_warning);
   const std::string& standby = known->is_owner() ? known->site : state.name;
   Notice result = notice::plan_check_failed(plan, standby);
-  // No node checks a replica that is out of reach. The owner cannot tell whether another has it.
+  // No node checks a replica that is out of reach. The owner does not know if another has it.
   const bool may_reach = known->is_owner() || others_reach_replicas(state, *known);
   const auto is_undecided = [&](const Notice& problem) {
     return is_missing_result(problem) || (may_reach && problem == notice::replica_out_of_reach);

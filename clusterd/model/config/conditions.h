@@ -1,4 +1,4 @@
-// The settings of node conditions (docs/how-to/handle-partial-failures.md).
+// The settings of node conditions (docs/guide/health.md#node-conditions).
 #pragma once
 
 #include <cstdint>
