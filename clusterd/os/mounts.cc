@@ -56,6 +56,13 @@ std::set<std::uint64_t> file_systems_beside(std::uint64_t device, std::istream& 
   return found;
 }
 
+std::string mount_point_named_by(const std::string& path) {
+  const std::set<std::string> mounted = mount_points_in("/proc/self/mounts");
+  std::filesystem::path point = path;
+  while (point.has_relative_path() && !mounted.contains(point)) point = point.parent_path();
+  return point;
+}
+
 Status check_mounted(const std::string& path) {
   std::error_code error;
   const std::string real = std::filesystem::weakly_canonical(path, error).string() + "/";

@@ -13,6 +13,7 @@
 
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/file.h"
+#include "clusterd/os/storage_user.h"
 
 namespace clusterd {
 namespace {
@@ -109,6 +110,7 @@ Result<FileContent> read_once(const Descriptor& file, const std::string& path) {
 Result<std::optional<FileContent>> read_stable(const std::string& path) {
   constexpr int kAttempts = 8;
   using Stable = std::optional<FileContent>;
+  const ActingAs acting(stand_in_for_root(path));
   const auto entry = resolve(path);
   if (!entry) return entry.error();
   if (!entry.value().file) return Stable();
@@ -130,6 +132,7 @@ Result<std::optional<FileContent>> read_stable(const std::string& path) {
 }
 
 Status replace_file(const std::string& path, std::string_view bytes) {
+  const ActingAs acting(stand_in_for_root(path));
   const auto found = resolve(path);
   if (!found) return found.error();
   const Entry& entry = found.value();
@@ -157,11 +160,13 @@ Status replace_file(const std::string& path, std::string_view bytes) {
 }
 
 Status make_directories(const std::string& path, mode_t mode) {
+  const ActingAs acting(stand_in_for_root(path));
   const auto entry = resolve(path, mode);
   return entry ? ok_status() : entry.error();
 }
 
 Status remove_file(const std::string& path) {
+  const ActingAs acting(stand_in_for_root(path));
   const auto found = resolve(path);
   if (!found) return found.error();
   const Entry& entry = found.value();

@@ -1,6 +1,7 @@
 // Reads and writes files as root in directories that belong to the users of QEMU and swtpm. Those
 // users can replace any entry at any time, so no function follows a symbolic link unless root or
-// the daemon's user owns it, and none opens anything but a regular file.
+// the daemon's user owns it, and none opens anything but a regular file. Where a file server
+// denies root the access, they act as stand_in_for_root().
 #pragma once
 
 #include <sys/types.h>

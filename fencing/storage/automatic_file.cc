@@ -11,6 +11,7 @@
 #include <system_error>
 
 #include "clusterd/model/vm/readiness.h"
+#include "clusterd/os/storage_user.h"
 
 namespace clusterd::storage {
 namespace {
@@ -26,6 +27,21 @@ PollError automatic_file_error(int error, bool has_worked) {
           std::generic_category().message(error)};
 }
 
+// If a group may write to the directory, only the marker shows who QEMU's user is.
+StorageUser heartbeat_user(const std::filesystem::path& path) {
+  const StorageUser user = stand_in_for_root(path);
+  if (user || ::access(path.c_str(), F_OK) == 0) return user;
+  return stand_in_for_root(path.parent_path() / kStorageMarker);
+}
+
+// The file server may squash the root of other nodes only, such as all but its own. A failure
+// changes nothing for this node, and those nodes report theirs.
+void give_to_owner_of(const Descriptor& directory, const Descriptor& file) {
+  struct stat status {};
+  if (::fstat(directory.get(), &status) != 0 || status.st_uid == 0) return;
+  [[maybe_unused]] const int result = ::fchown(file.get(), status.st_uid, status.st_gid);
+}
+
 }  // namespace
 
 bool is_automatic_file(const std::string& path) {
@@ -38,6 +54,7 @@ std::optional<PollError> open_automatic_file(const std::string& path, bool has_w
                                              Descriptor& file) {
   const auto failure = [has_worked] { return automatic_file_error(errno, has_worked); };
   const std::filesystem::path whole(path);
+  const ActingAs acting(heartbeat_user(whole));
   const Descriptor directory(::open(whole.parent_path().c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   struct stat status {};
   if (!directory || ::fstatat(directory.get(), kStorageMarker, &status, AT_SYMLINK_NOFOLLOW) != 0) {
@@ -61,6 +78,7 @@ std::optional<PollError> open_automatic_file(const std::string& path, bool has_w
   if (opened < 0) return failure();
   file.reset(opened);
   if (::fcntl(opened, F_SETFL, O_DIRECT) != 0) return failure();
+  if (status.st_uid == 0) give_to_owner_of(directory, file);
   // Several nodes may do this at once, which changes no slot.
   if (status.st_size == 0 && ::ftruncate(opened, size) != 0) return failure();
   return std::nullopt;

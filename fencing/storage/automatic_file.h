@@ -16,7 +16,7 @@ namespace clusterd::storage {
 // block on the storage. Fails as `unusable` if the directory has no kStorageMarker, as below an
 // unmounted file system, if access is denied, or if the path is a link or not a regular file. Other
 // errors are an `io_error`. A read-only file system is one only if the file `has_worked` before.
-// The problem does not name the path.
+// The problem does not name the path. Where root is squashed, it acts as stand_in_for_root().
 [[nodiscard]] std::optional<PollError> open_automatic_file(const std::string& path, bool has_worked,
                                                            Descriptor& file);
 

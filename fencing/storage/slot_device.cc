@@ -10,9 +10,17 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "clusterd/os/storage_user.h"
 #include "fencing/storage/automatic_file.h"
+#include "fencing/storage/ceph_object.h"
 
 namespace clusterd::storage {
+
+SlotDevice::SlotDevice(std::string path, const std::string& socket) : path_(std::move(path)) {
+  if (!is_ceph_object(path_)) return;
+  ceph_ = std::make_shared<CephObject>(ceph_login_path(socket, path_));
+  buffer_.reset(static_cast<char*>(std::aligned_alloc(kSlotSize, kSlotsSize)));
+}
 
 void SlotDevice::Free::operator()(char* memory) const {
   std::free(memory);
@@ -25,8 +33,12 @@ PollError SlotDevice::fail(PollFailure how, std::string problem) {
 
 // Never creates a declared file: if the shared file system is not mounted, it would be a local one.
 std::optional<PollError> SlotDevice::open() {
-  if (fd_) return std::nullopt;
+  if (fd_ || ceph_) return std::nullopt;
   if (!is_automatic_file(path_)) {
+    if (leaves_shared_storage(path_)) {
+      return fail(PollFailure::unusable, "a symbolic link leads off the shared storage");
+    }
+    const ActingAs acting(stand_in_for_root(path_));
     fd_.reset(::open(path_.c_str(), O_RDWR | O_DIRECT | O_CLOEXEC));
   } else if (auto failed = open_automatic_file(path_, buffer_ != nullptr, fd_)) {
     return fail(failed->how, std::move(failed->problem));
@@ -45,6 +57,7 @@ std::string_view SlotDevice::block(std::uint32_t number) const {
 }
 
 std::optional<PollError> SlotDevice::read(std::size_t size) {
+  if (ceph_) return ceph_->read({buffer_.get(), size});
   for (std::size_t have = 0; have < size;) {
     const ssize_t got =
         pread(fd_.get(), buffer_.get() + have, size - have, static_cast<off_t>(have));
@@ -60,6 +73,7 @@ std::optional<PollError> SlotDevice::write(std::uint32_t number, const Slot& slo
   const std::string bytes = encode_slot(slot);
   char* const place = buffer_.get() + number * kSlotSize;
   std::memcpy(place, bytes.data(), bytes.size());
+  if (ceph_) return ceph_->write(number * kSlotSize, bytes);
   const ssize_t put = pwrite(fd_.get(), place, kSlotSize, static_cast<off_t>(number * kSlotSize));
   if (put == static_cast<ssize_t>(kSlotSize)) return std::nullopt;
   // A full file system still serves the guests whose disks need no more space.

@@ -4,7 +4,6 @@
 #include <fmt/core.h>
 #include <linux/loop.h>
 #include <linux/magic.h>
-#include <sys/fsuid.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -31,6 +30,7 @@
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/free_space.h"
 #include "clusterd/os/mounts.h"
+#include "clusterd/os/storage_user.h"
 #include "clusterd/os/trusted_path.h"
 
 namespace clusterd::readiness {
@@ -47,12 +47,9 @@ template <class Call>
 bool call_as(const QemuUser& user, Call call) {
   if (::geteuid() != 0) return call();
   ::syscall(SYS_setgroups, user.groups.size(), user.groups.data());
-  ::setfsgid(user.gid);
-  ::setfsuid(user.uid);
+  const ActingAs acting(helper::Account{user.uid, user.gid});
   const bool succeeded = call();
   const int error = errno;
-  ::setfsuid(0);
-  ::setfsgid(::getegid());
   ::syscall(SYS_setgroups, 0, nullptr);
   errno = error;
   return succeeded;
@@ -121,15 +118,20 @@ void await_marker_content(int marker, struct statx& status, const std::function<
   }
 }
 
-Descriptor open_marker(int directory, const std::optional<QemuUser>& user) {
+Descriptor open_marker(int directory, const PathRequest& request) {
+  const std::optional<QemuUser>& user = request.user;
   Descriptor marker;
   const auto open = [&] {
     marker.reset(
         ::openat(directory, kStorageMarker, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
     return static_cast<bool>(marker);
   };
-  if (!call_as_either(user, open) && errno == ENOENT &&
-      call_as_either(user, [&] { return create_marker(directory); })) {
+  if (call_as_either(user, open) || errno != ENOENT) return marker;
+  const auto create = [&] { return create_marker(directory); };
+  // Another client of the storage may have made a link to a directory of this host.
+  const bool is_redirected = leaves_shared_storage(request.path);
+  errno = EACCES;
+  if (is_redirected ? user && call_as(*user, create) : call_as_either(user, create)) {
     call_as_either(user, open);
   }
   return marker;
@@ -495,7 +497,7 @@ void PathChecks::identify_file(const PathRequest& request, const std::string& re
     directory.reset(::open(fs::path(real).parent_path().c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
     return static_cast<bool>(directory);
   });
-  const Descriptor marker = opened ? open_marker(directory.get(), request.user) : Descriptor();
+  const Descriptor marker = opened ? open_marker(directory.get(), request) : Descriptor();
   struct statx folder {};
   struct statx status {};
   struct statfs file_system {};

@@ -4,6 +4,7 @@
 #include <sys/mount.h>
 
 #include "clusterd/base/text.h"
+#include "fencing/storage/slot_device.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_destination.h"
@@ -35,13 +36,52 @@ void back_up(Bench& bench, block::JobContext& context, const std::string& data) 
   if (const auto* failure = std::get_if<mover::Failure>(&done)) FAIL(failure->message);
 }
 
+// Mounts `exported` with FUSE, which counts as shared, until the result is destroyed.
+std::shared_ptr<void> mount_shared(const std::string& exported, const std::string& mounted,
+                                   const std::string& options = "") {
+  Bench::run(
+      {"sh", "-c", "setsid bindfs $2 \"$0\" \"$1\" >/dev/null 2>&1", exported, mounted, options});
+  return {nullptr, [mounted](void*) { CHECK(::umount2(mounted.c_str(), MNT_DETACH) == 0); }};
+}
+
+TEST_CASE("Root does not follow a link from a shared file system to its own files") {
+  namespace fs = std::filesystem;
+  const test::TemporaryFolder host, exported, mounted;
+  const auto mount = mount_shared(exported.path, mounted.path);
+  const bool stays = GENERATE(false, true);
+  const std::string target = (stays ? mounted : host).path;
+  std::ofstream(target + "/disk") << std::string(storage::kSlotsSize, '\0');
+  fs::create_symlink(target + "/disk", mounted.path + "/file");
+  fs::create_symlink(target, mounted.path + "/directory");
+  const std::string path = mounted.path + GENERATE("/file", "/directory/disk");
+
+  CHECK(needs_qemu_user(path) == !stays);
+  CHECK(block::provide_directory(mounted.path + "/directory/new").ok() == stays);
+  CHECK(fs::exists(target + "/new") == stays);
+  const readiness::QemuUser qemu{.uid = 4242, .gid = 4242};
+  const auto checked = readiness::PathChecks().check({path, true, false, qemu});
+  CHECK(checked.identity.has_value() == stays);
+  CHECK(fs::exists(target + "/" + kStorageMarker) == stays);
+  const auto polled = storage::SlotDevice(path).poll({{}, {NodeId(1), {}}, 1, 1}, 1);
+  CHECK(std::holds_alternative<storage::PollError>(polled) == !stays);
+}
+
+TEST_CASE("Opening a shared directory to a squashed root does not make root use it") {
+  namespace fs = std::filesystem;
+  const test::TemporaryFolder exported, mounted;
+  REQUIRE(::chown(exported.path.c_str(), 4242, 4242) == 0);
+  fs::permissions(exported.path, fs::perms::all);
+  const bool is_squashed = GENERATE(false, true);
+  const auto mount =
+      mount_shared(exported.path, mounted.path, is_squashed ? "--create-for-user=65534" : "");
+  CHECK(needs_qemu_user(mounted.path + "/disk") == is_squashed);
+  CHECK(fs::is_empty(exported.path));
+}
+
 TEST_CASE("A link of root on a shared file system may lead only to a file of that file system") {
   namespace fs = std::filesystem;
   const test::TemporaryFolder job, host, exported, mounted;
-  Bench::run(
-      {"sh", "-c", "setsid bindfs \"$0\" \"$1\" >/dev/null 2>&1", exported.path, mounted.path});
-  const std::shared_ptr<void> unmount(
-      nullptr, [&](void*) { CHECK(::umount2(mounted.path.c_str(), MNT_DETACH) == 0); });
+  const auto mount = mount_shared(exported.path, mounted.path);
   const bool stays = GENERATE(false, true);
   const std::string other = (stays ? mounted : host).path + "/disk";
   std::ofstream(other) << "data";

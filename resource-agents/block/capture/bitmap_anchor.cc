@@ -25,9 +25,14 @@ Result<bool> has_marked_block(const JobContext& context, const DiskServer& serve
   });
 }
 
+bool examine_regular_file(const std::string& file, struct stat& status) {
+  const ActingAs acting(stand_in_for_root(file));
+  return ::stat(file.c_str(), &status) == 0 && S_ISREG(status.st_mode);
+}
+
 bool has_modification_time(const std::string& file) {
   struct stat status {};
-  return file.starts_with('/') && ::stat(file.c_str(), &status) == 0 && S_ISREG(status.st_mode);
+  return file.starts_with('/') && examine_regular_file(file, status);
 }
 
 }  // namespace
@@ -63,7 +68,7 @@ std::string digest_backing_files(const std::vector<std::string>& files) {
     struct stat status {};
     if (!file.starts_with('/')) {
       text += "network;";  // QEMU and libvirt spell these names differently
-    } else if (::stat(file.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) {
+    } else if (!examine_regular_file(file, status)) {
       text += file + ";";
     } else {
       text +=

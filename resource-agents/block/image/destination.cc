@@ -259,7 +259,14 @@ bool destination_exists(const JobContext& context, const Destination& disk) {
 
 Status provide_directory(const std::string& directory) {
   if (Status mounted = check_mounted(directory); !mounted) return mounted;
-  if (::access(directory.c_str(), F_OK) == 0 || errno != ENOENT) return ok_status();
+  if (::access(directory.c_str(), F_OK) == 0) return ok_status();
+  const ActingAs acting(stand_in_for_root(directory));
+  if (::faccessat(AT_FDCWD, directory.c_str(), F_OK, AT_EACCESS) == 0 || errno != ENOENT) {
+    return ok_status();
+  }
+  if (leaves_shared_storage(directory)) {
+    return Error{"cannot create " + directory + ": a symbolic link leads off the shared storage"};
+  }
   const std::string parent = std::filesystem::path(directory).parent_path();
   if (parent.empty()) return Error{directory + " is not an absolute path"};
   if (Status provided = provide_directory(parent); !provided) return provided;
@@ -272,6 +279,7 @@ Status provide_directory(const std::string& directory) {
 }
 
 Status check_writable(const std::string& path) {
+  const ActingAs acting(stand_in_for_root(path));
   if (::faccessat(AT_FDCWD, path.c_str(), W_OK, AT_EACCESS) == 0) return ok_status();
   const std::string parent = std::filesystem::path(path).parent_path();
   if (errno == ENOENT && !parent.empty()) return check_writable(parent);

@@ -144,9 +144,8 @@ Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& 
     if (!options) return options.error().in("cannot open the disk " + target);
     image.options = options.value();
     image.path = image.options.at("file").value("filename", "");
-    if (image.options.at("file").at("driver") != "file" || !needs_qemu_user(image.path)) {
-      return image;
-    }
+    // This includes devices, because a link on shared storage can lead to one.
+    if (image.path.empty() || !needs_qemu_user(image.path)) return image;
     const auto uid = qemu_uid(session, xml);
     const auto account = uid ? helper::find_account(uid.value()) : uid.error();
     if (!account) return account.error().in("cannot open the disk " + target);

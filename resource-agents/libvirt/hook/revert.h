@@ -16,6 +16,7 @@
 
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/helper/sandbox.h"
+#include "clusterd/os/storage_user.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/libvirt/files/guard_files.h"
 #include "resource-agents/libvirt/files/qemu_users.h"
@@ -131,9 +132,12 @@ struct RevertedImage {
   const auto options = libvirt::read_block_options(top, lookups_in(stored), image.secrets);
   if (!options) return options.error();
   image.name = "json:" + options.value().dump();
+  const std::string path = options.value().at("file").value("filename", "");
+  const bool has_user = user && *user != 0;
+  if (has_user && !path.empty() && needs_qemu_user(path)) return remove_all_bitmaps(image, user);
   const Status removed = remove_all_bitmaps(image);
-  // On NFS with root_squash, only QEMU's user may write the image.
-  return !removed && user && *user != 0 ? remove_all_bitmaps(image, user) : removed;
+  // Root can also be denied a file that the image names.
+  return !removed && has_user ? remove_all_bitmaps(image, user) : removed;
 }
 
 // Does nothing unless the allowed `call` prepares the start of a revert. Tries every writable qcow2

@@ -2,9 +2,6 @@
 
 #include <libvirt/libvirt-qemu.h>
 #include <libvirt/libvirt.h>
-#include <sys/fsuid.h>
-#include <sys/prctl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -14,6 +11,7 @@
 
 #include "clusterd/domain/pair_domain.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/storage_user.h"
 #include "resource-agents/libvirt/connection/pool_volumes.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/guest/agent_calls.h"
@@ -76,23 +74,6 @@ Status restore_firmware(Session& session, const OperationContext& context,
   return context.firmware.restore(request.vm, request.name, xml, request.firmware);
 }
 
-// Returns 0 or the error number. With root_squash, only the owner of the file or of its directory
-// may remove it. The file system ids apply only to this thread.
-int unlink_as_root_or_owner(const std::string& path) {
-  if (::unlink(path.c_str()) == 0) return 0;
-  if (errno != EACCES && errno != EPERM) return errno;
-  struct stat status {};
-  const std::string directory = path.substr(0, path.rfind('/'));
-  if (::stat(path.c_str(), &status) != 0 && ::stat(directory.c_str(), &status) != 0) return errno;
-  ::setfsgid(status.st_gid);
-  ::setfsuid(status.st_uid);
-  const int error = ::unlink(path.c_str()) == 0 ? 0 : errno;
-  ::setfsuid(::geteuid());
-  ::setfsgid(::getegid());
-  ::prctl(PR_SET_DUMPABLE, 1);  // each switch turns off the daemon's core dumps
-  return error;
-}
-
 // A host that fails leaves the overlays of <transient/> disks behind, and libvirt refuses to start
 // the domain while they exist. No other node runs the VM as long as this start is valid (R5).
 Status remove_stale_overlays(Session& session, const OperationContext& context, VmId vm,
@@ -104,7 +85,8 @@ Status remove_stale_overlays(Session& session, const OperationContext& context, 
   if (queried.value().observation.state != DomainState::absent) return ok_status();
   for (const std::string& overlay : overlays) {
     if (context.ticket.claimed()) return Error{"the time limit of the start has expired"};
-    const int error = unlink_as_root_or_owner(overlay);
+    const ActingAs acting(stand_in_for_root(overlay));
+    const int error = ::unlink(overlay.c_str()) == 0 ? 0 : errno;
     if (error == 0 || error == ENOENT) continue;
     return Error{"cannot remove " + overlay + ": " + std::generic_category().message(error)};
   }

@@ -105,6 +105,7 @@ Status check_allowed(libvirt::Session& session, const Site& site, const std::str
     }
     // Other errors, such as those of root_squash, are for the user who opens the disk.
     if (errno != ENOENT || !create || end == path.npos) return ok_status();
+    const ActingAs acting(stand_in_for_root(part));
     if (::mkdir(part.c_str(), 0711) != 0 || ::chmod(part.c_str(), 0711) != 0) {
       return system_error("cannot create " + part, errno);
     }

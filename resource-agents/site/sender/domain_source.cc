@@ -35,6 +35,7 @@ constexpr const char* kNoStamp = "-;";
 // Returns a text that changes when the regular file does. A new time is marked if `mark_new` is
 // set.
 std::string file_stamp(const std::string& path, bool mark_new) {
+  const ActingAs acting(stand_in_for_root(path));
   struct stat status {};
   if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return kNoStamp;
   const auto modified = std::chrono::seconds(status.st_mtim.tv_sec) +
