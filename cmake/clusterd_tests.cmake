@@ -47,6 +47,7 @@ function(clusterd_unit_tests)
     [["tests/support/catch.h"]] ${common_headers} ${system_headers})
   add_dependencies(unit_tests clusterd-ocf) # ocf_agents_test runs it
   add_dependencies(unit_tests clusterd-launcher clusterd-replicator) # jobs run them
+  add_dependencies(unit_tests clusterd-nfs) # nfs_adapter_test runs it
   clusterd_test_entries(unit ${run_file})
   clusterd_test_entries(property ${run_file})
   # This test runs clusterd-receiver, whose sandbox needs root.
@@ -109,8 +110,9 @@ function(clusterd_ctl_tests)
   add_test(NAME ctl.import_pacemaker COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/import_pacemaker.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.setup_host COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/setup_host.py)
+  add_test(NAME ctl.nfs_owner COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/nfs_owner.py)
   set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema ctl.import_pacemaker
-    ctl.setup_host PROPERTIES LABELS ctl TIMEOUT 300)
+    ctl.setup_host ctl.nfs_owner PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
 # The benchmarks are built only on request. docs/reference/benchmarks.md describes them.
@@ -265,6 +267,9 @@ function(clusterd_lab_tests)
   add_test(NAME lab.backup_server COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/backup_server.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   set_tests_properties(lab.backup_server PROPERTIES LABELS full TIMEOUT 600)
+  add_test(NAME lab.nfs_helper COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/nfs_release.py
+    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  set_tests_properties(lab.nfs_helper PROPERTIES LABELS lab TIMEOUT 300)
   # Some mutants are detected by the tests of the mover.
   add_test(NAME mutants
     COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --build-dir ${CMAKE_BINARY_DIR} --no-build)

@@ -80,7 +80,32 @@ CLUSTERD_NOTICE(corosync_token_too_long, (times),
 CLUSTERD_NOTICE(locks_vm_list, (names, more), "{names}{more:? and % more}");
 CLUSTERD_NOTICE(locks_files, (vms, manager),
                 "The disk files of {vms} are locked by QEMU{manager:? and %}. The locks apply to "
-                "all hosts if the file system supports POSIX locks across hosts");
+                "all hosts if the file system supports POSIX locks across hosts, but not on NFSv3");
+CLUSTERD_NOTICE(locks_nfs_released, (server),
+                "If this host fails, another node asks the NFS server {server} to release its "
+                "locks, so a failover need not wait for the lease");
+CLUSTERD_NOTICE(locks_nfs_leased, (server, cause),
+                "If this host fails, its VMs wait until its lease on the NFS server {server} has "
+                "expired, because {cause}");
+CLUSTERD_NOTICE(locks_nfs_needs_reboot, (),
+                "the server was mounted before this boot had its own NFS client owner. Reboot this "
+                "host");
+CLUSTERD_NOTICE(
+    locks_nfs_own_id, (id),
+    "its NFS client owner has the id \"{id}\" instead of the boot id. Remove the "
+    "setting of nfs4_unique_id or of /sys/fs/nfs/net/nfs_client/identifier, and reboot");
+CLUSTERD_NOTICE(locks_nfs_refused, (),
+                "the server has refused a release, or the cluster has not finished its upgrade");
+CLUSTERD_NOTICE(locks_nfs_old_version, (), "it mounts with NFSv4.0. Use vers=4.1 or vers=4.2");
+CLUSTERD_NOTICE(locks_nfs_keytab, (file),
+                "it has the Kerberos keytab {file}, so no other node may release its locks");
+CLUSTERD_NOTICE(locks_nfs_secured, (),
+                "it mounts with Kerberos or TLS, so no other node may release its locks");
+CLUSTERD_NOTICE(locks_nfs_transport, (),
+                "it does not mount over TCP, or uses a link-local address");
+CLUSTERD_NOTICE(locks_nfs_too_many, (limit), "it mounts more than {limit} NFSv4 servers");
+CLUSTERD_NOTICE(locks_nfs_unchecked, (error),
+                "Cannot check whether the NFS locks of this host can be released: {error}");
 CLUSTERD_NOTICE(locks_devices_in_lockspace, (vms, manager, lockspace),
                 "The block devices of {vms} are locked by {manager} in {lockspace}, which must be "
                 "the same storage on all hosts");

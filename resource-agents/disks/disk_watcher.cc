@@ -53,7 +53,14 @@ Clock::time_point next_multiple(Duration interval) {
 FileLock file_lock_of(const std::string& path) {
   std::ifstream file("/proc/self/mountstats");
   const std::string mounts(std::istreambuf_iterator<char>(file), {});
-  return nfs_lock_of(mounts, resolve_local_links(mounts, path));
+  const std::string resolved = resolve_local_links(mounts, path);
+  FileLock lock = nfs_lock_of(mounts, resolved);
+  if (lock.lock != DiskLock::leased) return lock;
+  // Without a server, the forecast expects the whole lease.
+  if (const auto table = nfs::read_mounts(nfs::HostFiles().mounts)) {
+    lock.server = nfs::server_of(table.value(), resolved);
+  }
+  return lock;
 }
 
 }  // namespace
@@ -256,6 +263,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       if (const auto file = file_locks.find(one.target); file != file_locks.end()) {
         disk.status = {DiskIo::ok, file->second.lock, file->second.lease};
         disk.status.local = file->second.local && !options_.exports_local_files;
+        disk.status.nfs_server = file->second.server;
       } else if (one.rbd) {
         const DiskStatus unidentified{DiskIo::ok, DiskLock::unidentified, kRbdLockTimeout};
         disk.status = known.client && known.client->disk == *one.rbd ? known : unidentified;
@@ -436,7 +444,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
 };
 
 DiskWatcher::DiskWatcher(DiskWatcherOptions options, Sink<DisksEvent>& sink)
-    : core_(std::make_shared<Core>(std::move(options), sink)) {}
+    : nfs_(options.nfs, sink), core_(std::make_shared<Core>(std::move(options), sink)) {}
 
 DiskWatcher::~DiskWatcher() {
   core_->close();

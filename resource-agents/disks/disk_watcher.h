@@ -10,6 +10,7 @@
 
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/sink.h"
+#include "resource-agents/nfs/nfs_adapter.h"
 
 namespace clusterd::disks {
 
@@ -27,6 +28,7 @@ struct DiskWatcherOptions {
   bool detect_hung_io = true;
   bool exports_local_files = false;  // qemu.conf has shared_filesystems, so no disk counts as local
   std::function<void(const char* function)> called;  // before each libvirt call, on any thread
+  nfs::NfsOptions nfs;
 };
 
 class DiskWatcher final : public Disks {
@@ -41,6 +43,8 @@ class DiskWatcher final : public Disks {
   void watch(const WatchDisks& request) override;
   void unwatch(const UnwatchDisks& request) override;
   void release(const ReleaseLocks& request) override;
+  void watch_nfs(const WatchNfsClient& request) override { nfs_.watch(request); }
+  void release_nfs(const ReleaseNfsOwner& request) override { nfs_.release(request); }
 
   // Records that QEMU has returned an error to the guest for the device `alias`. Any thread may
   // call it, and it does not block.
@@ -50,6 +54,7 @@ class DiskWatcher final : public Disks {
 
  private:
   class Core;
+  nfs::NfsAdapter nfs_;
   std::shared_ptr<Core> core_;
 };
 

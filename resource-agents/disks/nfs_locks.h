@@ -11,7 +11,8 @@ namespace clusterd::disks {
 struct FileLock {
   DiskLock lock = DiskLock::none;  // none, leased or permanent
   Duration lease{0};
-  bool local = false;  // the file system is of a type that only one host can mount
+  bool local = false;    // the file system is of a type that only one host can mount
+  std::string server{};  // NfsMount::server, which `mountstats` does not have
 
   friend bool operator==(const FileLock&, const FileLock&) = default;
 };

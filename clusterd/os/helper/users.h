@@ -21,6 +21,7 @@ struct SystemUser {
 inline constexpr SystemUser kReceiverUser{"clusterd-site", 65529};
 inline constexpr SystemUser kReplicatorUser{"clusterd-replica", 65528};
 inline constexpr SystemUser kDhcpUser{"clusterd-dhcp", 65527};
+inline constexpr SystemUser kNfsUser{"clusterd-nfs", 65526};
 
 // Returns the user's account. If that is missing or has root's ids, it returns the reserved id for
 // both the user and the group, because a failover must not depend on the user database.
