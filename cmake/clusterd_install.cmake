@@ -36,7 +36,7 @@ endfunction()
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
                 clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator
-                clusterd-beacon)
+                clusterd-beacon clusterd-nfs)
   package_of(${program} component)
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT ${component})
 endforeach()
@@ -68,6 +68,7 @@ install(FILES etc/systemd/libvirtd-tls.socket.d/clusterd.conf
   DESTINATION lib/systemd/system/virtproxyd-tls.socket.d)
 install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
+install(FILES etc/modprobe.d/clusterd-nfs.conf DESTINATION lib/modprobe.d)
 install(FILES etc/udev/57-clusterd.rules DESTINATION lib/udev/rules.d)
 install(FILES etc/drbd.d/clusterd.res DESTINATION /etc/drbd.d)
 # `cluster setup` edits /etc/clusterd/clusterd.yaml, so an upgrade must not offer to replace it.
@@ -77,7 +78,7 @@ install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automat
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS
   PATTERN generate.py EXCLUDE PATTERN backup-server EXCLUDE)
 install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/setup/mirror-filter
-  etc/examples/migration-certificates DESTINATION share/clusterd)
+  etc/setup/nfs-owner etc/examples/migration-certificates DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(CODE "
   execute_process(COMMAND \"${packaging}/install-docs\"
