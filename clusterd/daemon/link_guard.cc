@@ -45,6 +45,7 @@ std::uint32_t count_held_vms(const ClusterState& state, const NodeBoot& host) {
 
 Notice link_problem(const corosync::PathQuality& quality) {
   if (quality.lossy) return notice::link_loses_packets(std::uint32_t{quality.loss});
+  if (quality.slow) return notice::link_delays_packets();
   if (quality.size_limit == 0U) return notice::link_drops_small_packets(corosync::kSmallestPacket);
   return notice::link_drops_large_packets(*quality.size_limit);
 }
@@ -111,6 +112,7 @@ corosync::RingFacts LinkGuard::ring_facts() const {
   facts.quorum = host.votes.quorum;
   facts.late = ring_.is_late(watchdog::boottime());
   facts.may_leave = state.config.cluster.conditions.leave_ring && state.is_armed();
+  facts.weighs_vms = state.feature_level >= 4;
   facts.removal = removal_;
   facts.tolerance = kShortTolerance;
   // A large node has thousands of VMs, so they are counted only when it can matter.
@@ -180,9 +182,7 @@ void LinkGuard::update_alarms() {
   if (applied_.error) {
     alarms.emplace("error", notice::alarm_link_control_failed(applied_.error->message));
   }
-  if (applied_.remedy.leave && !applied_.blocked.empty()) {
-    alarms.emplace("left", notice::alarm_left_ring());
-  }
+  if (has_left()) alarms.emplace("left", notice::alarm_left_ring());
   const Instant now = watchdog::boottime();
   for (const auto& [link, until] : flooded_until_) {
     if (now >= until) continue;

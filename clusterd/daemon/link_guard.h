@@ -35,6 +35,8 @@ class LinkGuard {
   // Takes Corosync's timeouts from `ring`, and adds the measurements to it.
   void complete(RingSnapshot& ring);
   void add_alarms(std::vector<Notice>& alarms) const;
+  // Returns whether this node blocks all its links. An alarm begins or ends with each change.
+  [[nodiscard]] bool has_left() const { return applied_.remedy.leave && !applied_.blocked.empty(); }
 
  private:
   // What the worker has read and done.

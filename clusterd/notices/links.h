@@ -8,6 +8,7 @@ namespace clusterd::notice {
 CLUSTERD_NOTICE(alarm_link_degraded, (link, node, problem),
                 "Corosync link {link} to {node} {problem}. Check the cables and the switch ports");
 CLUSTERD_NOTICE(link_loses_packets, (percent), "loses {percent}% of its packets");
+CLUSTERD_NOTICE(link_delays_packets, (), "delays its packets");
 CLUSTERD_NOTICE(link_drops_small_packets, (size), "drops even packets of {size} bytes");
 CLUSTERD_NOTICE(link_drops_large_packets, (size), "drops packets of more than {size} bytes");
 CLUSTERD_NOTICE(alarm_link_severed, (node, peer),

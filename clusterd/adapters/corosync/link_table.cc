@@ -8,25 +8,35 @@ namespace clusterd::corosync {
 namespace {
 
 constexpr Duration kTieDelay{20000};
+// Load also causes delays, and in a cluster of two nodes no third one shows which is at fault.
+constexpr Duration kLongStall{60000};
 constexpr int kCalmDivisor = 4;  // a ring that is disturbed for over a fifth of the time counts
+
+// Returns the loss in percent, as which a delay counts too.
+int weighted_loss(const PathQuality& quality) {
+  constexpr int kSlowLoss = 25;
+  return std::max<int>(quality.loss, quality.slow ? kSlowLoss : 0);
+}
 
 bool is_better(const PathQuality& a, const PathQuality& b) {
   constexpr int kLossFactor = 4;  // well above the error of the measurement
   if (a.grade() != b.grade()) return a.grade() < b.grade();
-  return b.lossy && a.size_limit != 0U && kLossFactor * a.loss < b.loss;
+  return (b.lossy || b.slow) && a.size_limit != 0U &&
+         kLossFactor * weighted_loss(a) < weighted_loss(b);
 }
 
 // Returns the node with the most unusable connections among `nodes`, or nullopt if none has any. Of
 // two nodes that only lack each other, all nodes choose the same one, and spare the only copy of a
-// mirror, and then a node with VMs.
-std::optional<NodeId> worst_node(const Reports& nodes) {
-  std::tuple<std::ptrdiff_t, bool, bool, NodeId> worst{0, false, false, NodeId{}};
+// mirror, and then the node with more VMs.
+std::optional<NodeId> worst_node(const Reports& nodes, const RingFacts& ring) {
+  std::tuple<std::ptrdiff_t, bool, std::int64_t, NodeId> worst{0, false, 0, NodeId{}};
   for (const auto& node : nodes) {
     const auto faults = std::ranges::count_if(nodes, [&](const auto& other) {
       return node.second.unusable.contains(other.first) ||
              other.second.unusable.contains(node.first);
     });
-    worst = std::max(worst, {faults, !node.second.has_only_copy, node.second.vms == 0, node.first});
+    const std::int64_t vms = ring.weighs_vms ? node.second.vms : std::min(node.second.vms, 1U);
+    worst = std::max(worst, {faults, !node.second.has_only_copy, -vms, node.first});
   }
   return std::get<0>(worst) == 0 ? std::nullopt : std::optional(std::get<NodeId>(worst));
 }
@@ -184,10 +194,11 @@ std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& rin
   nodes[self_] = own_reachability();
   nodes[self_].vms = ring.vms;
   nodes[self_].has_only_copy = ring.has_only_copy;
-  while (const auto worst = worst_node(nodes)) nodes.erase(*worst);
-  if (nodes.contains(self_) || !are_all_connected(nodes) || !ring.has_quorum(nodes)) {
-    return std::nullopt;
-  }
+  while (const auto worst = worst_node(nodes, ring)) nodes.erase(*worst);
+  if (nodes.contains(self_) || !are_all_connected(nodes)) return std::nullopt;
+  // Some node always remains. If both have an only copy, a fence of either would strand a VM.
+  const bool has_partner = !ring.has_only_copy && ring.suffices_in_pair(nodes.begin()->first);
+  if (!ring.has_quorum(nodes) && !has_partner) return std::nullopt;
   FlatSet<NodeId> others;
   for (const auto& [node, report] : nodes) others.insert(node);
   return others;
@@ -207,11 +218,13 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
     return;
   }
   disturbed_ += elapsed;
+  const bool is_long = disturbed_ > std::max(kLongStall, ring.tolerance);
+  if (!is_long && !ring.has_quorum(*others)) return;
   // After a repair, the links stay unusable for a while, but cannot be the cause of a disturbance.
   // Neither does a failing link to another node at fault count against this one.
   const bool is_failing = std::ranges::any_of(measured(), [&](const auto& path) {
-    return others->contains(path.first.node) && path.second.is_failing() &&
-           !remedy_.replaced.contains(path.first);
+    return others->contains(path.first.node) && !remedy_.replaced.contains(path.first) &&
+           (path.second.is_failing() || (is_long && path.second.delaying));
   });
   // With a single bad connection, the fault may be the other node's, whose further bad connections
   // have not been found yet.

@@ -16,6 +16,9 @@ constexpr std::uint64_t kOverdueRounds = 3;
 constexpr std::ptrdiff_t kLossyGaps = 4;
 constexpr std::size_t kLossWindow = 64;
 constexpr std::size_t kRecoveryRounds = 128;
+// On a fast link, a confirmation arrives in the round of its probe or in the next one. That holds
+// for a busy daemon too, which skips rounds, and confirms only the newest probe.
+constexpr std::uint64_t kLateRounds = 2;
 constexpr std::uint64_t kRoundsPerLargeProbe = 4;
 constexpr std::size_t kSizeWindow = 8;  // rounds
 // The sizes that are tried below the MTU: common MTUs of jumbo frames, tunnels and IPv6.
@@ -24,7 +27,7 @@ constexpr std::uint32_t kProbeSizes[] = {4000, 1500, 1400, 1280, 1000, 800, kSma
 }  // namespace
 
 PathGrade PathQuality::grade() const {
-  if (lossy || size_limit == 0U) return PathGrade::unusable;
+  if (lossy || slow || size_limit == 0U) return PathGrade::unusable;
   return size_limit ? PathGrade::narrow : PathGrade::sound;
 }
 
@@ -73,7 +76,10 @@ bool PathMeter::receive(const LinkProbe& probe) {
   responded_in_ = round_;
   count_gap(round_ < excused_until_ ? 0 : lost);
   theirs_ = probe.quality;
-  if (std::exchange(echoed_round_, probe.echo_round) < probe.echo_round) take_echo(probe.echo_size);
+  if (std::exchange(echoed_round_, probe.echo_round) < probe.echo_round) {
+    time_echo();
+    take_echo(probe.echo_size);
+  }
   return true;
 }
 
@@ -93,6 +99,14 @@ void PathMeter::count_gap(std::uint64_t lost) {
   own_.loss = static_cast<std::uint8_t>(100 * missing / (missing + gaps_.size()));
   own_.lossy = own_.lossy ? missing != 0 : gaps_in(kLossWindow) >= kLossyGaps;
   own_.losing = gaps_in(kSilentRounds) != 0;
+}
+
+void PathMeter::time_echo() {
+  const bool is_late = unconfirmed_rounds() >= kLateRounds && round_ >= excused_until_;
+  late_echoes_ = is_late ? late_echoes_ + 1 : 0;
+  own_.delaying = late_echoes_ >= kSilentRounds;
+  if (own_.delaying) slow_until_ = round_ + kRecoveryRounds;
+  own_.slow = round_ < slow_until_;
 }
 
 void PathMeter::take_echo(std::optional<std::uint32_t> size) {
@@ -125,6 +139,8 @@ bool PathMeter::is_steady() const {
 PathQuality PathMeter::quality() const {
   PathQuality worst{std::max(own_.loss, theirs_.loss), own_.lossy || theirs_.lossy,
                     own_.losing || theirs_.losing, own_.size_limit};
+  worst.slow = own_.slow || theirs_.slow;
+  worst.delaying = own_.delaying;
   if (theirs_.size_limit) {
     worst.size_limit = std::min(*theirs_.size_limit, own_.size_limit.value_or(UINT32_MAX));
   }

@@ -1,6 +1,6 @@
-// PathMeter measures the loss and the usable packet size of one Corosync link to one other node
-// (R37). The two daemons send each other a probe in every round, and each probe reports what its
-// sender has received. The meter counts rounds, and reads no clock.
+// PathMeter measures the loss, the delay and the usable packet size of one Corosync link to one
+// other node (R37). The two daemons send each other a probe in every round, and each probe reports
+// what its sender has received. The meter counts rounds, and reads no clock.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@ inline constexpr std::uint32_t kSmallestPacket = 576;
 enum class PathGrade : std::uint8_t {
   sound,
   narrow,    // it drops large packets, but works with a lower MTU
-  unusable,  // it loses packets, or drops even those of kSmallestPacket bytes
+  unusable,  // it loses or delays packets, or drops even those of kSmallestPacket bytes
 };
 
 struct PathQuality {
@@ -30,9 +30,12 @@ struct PathQuality {
   bool losing = false;    // it has lost a packet just now
   // Set if packets of the interface's MTU are dropped: the largest size that arrives, or 0.
   std::optional<std::uint32_t> size_limit{};
+  // These two are not encoded here, because that would move the later members of a LinkProbe.
+  bool slow = false;      // stays set until the link has not been delaying for 128 rounds
+  bool delaying = false;  // it has delayed the latest 12 confirmations
 
   [[nodiscard]] PathGrade grade() const;
-  // Returns whether the link is unusable at this moment, and not only by its history.
+  // Returns whether the link drops packets at this moment, and not only by its history.
   [[nodiscard]] bool is_failing() const;
   CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
 };
@@ -72,7 +75,7 @@ struct LinkProbe {
   Reachability reachability{};
 
   CLUSTERD_FIELDS(s.from, s.to, s.link, s.session, s.round, s.size, s.echo_session, s.echo_round,
-                  s.echo_size, s.quality, s.reachability);
+                  s.echo_size, s.quality, s.reachability, s.quality.slow);
 };
 
 class PathMeter {
@@ -104,6 +107,7 @@ class PathMeter {
 
  private:
   void count_gap(std::uint64_t lost);
+  void time_echo();
   void take_echo(std::optional<std::uint32_t> size);
 
   std::uint64_t session_;
@@ -123,6 +127,8 @@ class PathMeter {
 
   // What the other node has received.
   std::uint64_t echoed_round_ = 0;
+  std::uint64_t late_echoes_ = 0;           // consecutive
+  std::uint64_t slow_until_ = 0;            // the round
   std::deque<std::uint32_t> small_echoes_;  // the latest consecutive ones below mtu_
   std::uint32_t full_echoes_ = 0;           // consecutive
 };

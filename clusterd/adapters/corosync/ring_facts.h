@@ -38,6 +38,7 @@ struct RingFacts {
   FlatSet<NodeId> unwritable;    // members that cannot write their state, and so recover no VM
   bool late = false;             // this node's messages take unusually long
   bool may_leave = false;        // by the configuration, and the cluster is armed
+  bool weighs_vms = false;       // all daemons compare the numbers of VMs in a tie
   Duration tolerance{0};         // how long the ring may be disturbed before this node acts
   Duration removal{0};           // Corosync's token timeout plus its consensus timeout
 
@@ -52,6 +53,11 @@ struct RingFacts {
       if (nodes.contains(node)) present += count;
     }
     return 2 * present > all && present + device_votes >= quorum;
+  }
+  // Returns whether the cluster has two nodes, and `node` could continue without the other one.
+  [[nodiscard]] bool suffices_in_pair(NodeId node) const {
+    return votes.size() == 2 && votes.contains(node) && quorum != 0 &&
+           votes.at(node) + device_votes >= quorum;
   }
 };
 

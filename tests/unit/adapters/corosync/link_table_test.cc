@@ -4,7 +4,9 @@
 #include <functional>
 
 #include "clusterd/adapters/corosync/probe_sockets.h"
+#include "clusterd/adapters/corosync/sealed_datagram.h"
 #include "clusterd/base/prng.h"
+#include "clusterd/base/serialize.h"
 #include "tests/support/catch.h"
 
 namespace clusterd::link_table_test {
@@ -19,7 +21,11 @@ struct Mesh {
   std::deque<LinkTable> tables;
   RingFacts ring;
   std::function<bool(const LinkProbe&)> drops = [](const LinkProbe&) { return false; };
+  std::function<int(const LinkProbe&)> delay = [](const LinkProbe&) { return 0; };  // in rounds
+  std::multimap<int, LinkProbe> in_flight;  // by the round in which they arrive
+  int now = 0;
   FlatSet<NodeId> without_corosync;
+  FlatSet<NodeId> busy;  // daemons that skip their rounds
   std::function<void(std::uint32_t)> before_round = [](std::uint32_t) {};  // of a node
   Prng prng{GENERATE(1U, 2U, 3U)};
 
@@ -39,12 +45,23 @@ struct Mesh {
   }
   LinkTable& node(std::uint32_t number) { return tables.at(number - 1); }
   void run(int seconds) {
-    for (int round = 0; round < 4 * seconds; ++round) {
+    for (int round = 0; round < 4 * seconds; ++round, ++now) {
       for (std::uint32_t number = 1; number <= tables.size(); ++number) {
+        if (busy.contains(NodeId(number))) continue;
+        std::erase_if(in_flight, [&](const auto& one) {
+          if (one.first > now || one.second.to.value != number) return false;
+          node(number).receive(one.second);
+          return true;
+        });
         ring.corosync_runs = !without_corosync.contains(NodeId(number));
         before_round(number);
         for (const LinkProbe& probe : node(number).next_round(ring, kRound)) {
-          if (!drops(probe)) node(probe.to.value).receive(probe);
+          if (drops(probe)) continue;
+          if (delay(probe) == 0 && !busy.contains(probe.to)) {
+            node(probe.to.value).receive(probe);
+          } else {
+            in_flight.emplace(now + delay(probe), probe);
+          }
         }
       }
     }
@@ -373,6 +390,123 @@ TEST_CASE("links: of a pair that loses packets, the node without VMs leaves") {
   CHECK(mesh.leavers() == Numbers{1});
 }
 
+TEST_CASE("links: of a pair with bad links, the node with fewer VMs leaves") {
+  SplitMesh mesh(3);
+  mesh.ring.weighs_vms = GENERATE(true, false);
+  mesh.vms = {{1, 1}, {2, 5}, {3, 1}};
+  SECTION("they lose packets") {
+    mesh.drops = [&](const LinkProbe& p) { return !Mesh::touches(p, 3) && mesh.prng.chance(300); };
+  }
+  SECTION("they are slow") {
+    mesh.delay = [](const LinkProbe& probe) { return Mesh::touches(probe, 3) ? 0 : 3; };
+  }
+  mesh.run(20);
+  mesh.ring.late = true;
+  mesh.run(65);
+  // An earlier daemon takes the higher id, and the two must agree.
+  CHECK(mesh.leavers() == Numbers{mesh.ring.weighs_vms ? 1U : 2U});
+}
+
+TEST_CASE("links: both ends give up a slow link while a fast one responds") {
+  Mesh mesh(3);
+  const int rounds = GENERATE(3, 8, 20);
+  mesh.delay = [&](const LinkProbe& p) { return p.link == 0 && p.from.value == 3 ? rounds : 0; };
+  SECTION("the other link is sound") {}
+  SECTION("the other link loses a few packets") {
+    mesh.drops = [](const LinkProbe& p) {
+      return p.link == 1 && p.from.value == 3 && p.size == 0 && p.round % 8 == 0 && p.round < 60;
+    };
+  }
+  mesh.run(30);
+  CHECK(mesh.node(1).measured().at({NodeId(3), 0}).slow);
+  CHECK(mesh.node(1).remedy() == LinkRemedy{{{NodeId(3), 0}}, {}});
+  CHECK(mesh.node(3).remedy().replaced == Replaced{{NodeId(1), 0}, {NodeId(2), 0}});
+  mesh.delay = [](const LinkProbe&) { return 0; };
+  mesh.run(10);
+  CHECK_FALSE(mesh.node(1).remedy().replaced.empty());
+  mesh.run(40);
+  CHECK(mesh.node(1).remedy() == LinkRemedy{});
+}
+
+TEST_CASE("links: a busy daemon and a brief delay make no link slow") {
+  Mesh mesh(3);
+  const bool is_busy = GENERATE(false, true);
+  for (int burst = 0; burst < 20; ++burst) {
+    if (is_busy) mesh.busy = {NodeId(3)};
+    if (!is_busy) mesh.delay = [&](const LinkProbe&) { return 3; };
+    mesh.run(1);
+    mesh.busy.clear();
+    // The queue drains in the order of its packets.
+    for (int rounds = is_busy ? 0 : 2; rounds >= 0; --rounds) {
+      mesh.delay = [rounds](const LinkProbe&) { return rounds; };
+      mesh.run(1);
+    }
+    for (const LinkTable& table : mesh.tables) {
+      for (const auto& [path, quality] : table.measured()) REQUIRE_FALSE(quality.slow);
+    }
+  }
+}
+
+TEST_CASE("links: a node with slow links leaves only after a minute's stall") {
+  Mesh mesh(3);
+  mesh.delay = [](const LinkProbe& probe) { return Mesh::touches(probe, 2) ? 3 : 0; };
+  mesh.run(120);
+  mesh.ring.late = true;
+  mesh.run(58);
+  CHECK(mesh.leavers().empty());
+  SECTION("the delay lasts") {
+    mesh.run(4);
+    CHECK(mesh.leavers() == Numbers{2});
+    mesh.delay = [](const LinkProbe&) { return 0; };
+    mesh.run(45);
+  }
+  SECTION("the delay ends in time") {
+    mesh.delay = [](const LinkProbe&) { return 0; };
+    mesh.run(10);
+  }
+  CHECK(mesh.leavers().empty());
+}
+
+TEST_CASE("links: no node leaves a network that is slow for all") {
+  Mesh mesh(GENERATE(3U, 4U));
+  mesh.ring.quorum = 2;
+  mesh.ring.late = true;
+  mesh.delay = [](const LinkProbe&) { return 3; };
+  for (int second = 0; second < 180; ++second) {
+    mesh.run(1);
+    REQUIRE(mesh.leavers().empty());
+  }
+}
+
+TEST_CASE("links: in a cluster of two, the node with fewer VMs ends a minute's stall") {
+  SplitMesh mesh(2);
+  mesh.ring.weighs_vms = true;
+  mesh.vms = {{1, 1}, {2, 2}};
+  mesh.ring.device_votes = GENERATE(0U, 1U);
+  mesh.ring.quorum = 1 + mesh.ring.device_votes;
+  if (GENERATE(false, true)) {
+    mesh.lose_packets_of(1);
+  } else {
+    mesh.delay = [](const LinkProbe&) { return 3; };
+  }
+  mesh.run(30);
+  mesh.ring.late = true;
+  mesh.run(58);
+  CHECK(mesh.leavers().empty());
+  Numbers expected;
+  SECTION("the other node can continue alone") {
+    expected = {1};
+  }
+  SECTION("the other node would lack quorum") {
+    ++mesh.ring.quorum;
+  }
+  SECTION("each has the only copy of a mirror") {
+    mesh.ring.has_only_copy = true;
+  }
+  mesh.run(10);
+  CHECK(mesh.leavers() == expected);
+}
+
 TEST_CASE("links: of a split into two groups, only one group leaves") {
   SplitMesh mesh(5);
   mesh.vms = {{1, 0}, {2, 1}, {4, 1}, {5, 1}};
@@ -457,6 +591,16 @@ TEST_CASE("links: a replayed probe is no evidence") {
   mesh.run(10);
   for (const LinkProbe& probe : recorded) mesh.node(1).receive(probe);
   CHECK(mesh.node(1).measured().empty());
+}
+
+TEST_CASE("links: the probe of an earlier version reports no delay") {
+  LinkProbe probe{.from = NodeId(1), .to = NodeId(2), .round = 7};
+  probe.quality.slow = true;
+  CHECK(open_probe(seal_probe(probe, "key"), "key").value().quality.slow);
+  std::string earlier = to_bytes(probe);
+  earlier.pop_back();
+  const LinkProbe opened = open_probe(seal_datagram(earlier, "key"), "key").value();
+  CHECK((opened.round == 7 && !opened.quality.slow));
 }
 
 TEST_CASE("links: a probe is accepted only unchanged and with the right key") {
