@@ -30,6 +30,7 @@ bool DiskProbe::poll(const std::string& device, Clock::time_point now) {
   if (!ended) return false;
   timeout_ = kTimeout;
   if (ended->by_signal) return false;
+  if (ended->succeeded()) ++reads_;
   status_ = ended->succeeded() ? ok_status() : Error{"cannot read " + device + ". Check its disk"};
   return !ended->succeeded();
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 #include <optional>
 #include <string>
 
@@ -30,10 +31,13 @@ class DiskProbe {
   [[nodiscard]] bool is_readable() const { return began_ && !reader_ && status_.ok(); }
   // Returns whether the running read is overdue.
   [[nodiscard]] bool is_hung() const { return is_hung_; }
+  // Returns how many reads have succeeded.
+  [[nodiscard]] std::uint64_t reads() const { return reads_; }
 
  private:
   std::chrono::seconds timeout_;
   bool is_hung_ = false;
+  std::uint64_t reads_ = 0;
   std::optional<ChildProcess> reader_;
   std::optional<Clock::time_point> began_;  // the last read
   Status status_ = ok_status();

@@ -74,6 +74,7 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
     if (facts.disk > MirrorDisk::diskless) facts.stamp_age = inspection.stamp_age;
     facts.capacity = inspection.capacity;
     facts.problem = inspection.problem;
+    facts.reads = inspection.reads;
     facts.hung = inspection.hung && facts.disk > MirrorDisk::diskless;
   }
   return facts;

@@ -159,6 +159,7 @@ Inspection LocalCopy::inspect() {
   if (found.volume_id) found.stamp_age = stamp_age_;
   if (probe_ && !probe_->status()) found.problem = probe_->status().error().message;
   found.hung = probe_ && (probe_->data.is_hung() || probe_->metadata.is_hung());
+  if (probe_) found.reads = std::min(probe_->data.reads(), probe_->metadata.reads());
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
   if (found.volume == MirrorVolume::absent) return found;

@@ -28,6 +28,7 @@ struct Inspection {
   std::string problem{};
   bool hung = false;
   std::optional<Duration> stamp_age{};
+  std::uint64_t reads = 0;
 
   friend bool operator==(const Inspection&, const Inspection&) = default;
 };

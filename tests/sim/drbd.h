@@ -56,7 +56,7 @@ struct DrbdVolume {
   DrbdBits altered{};  // by a defect of the disk, or by a writer outside the cluster
   std::optional<DrbdMetadata> metadata{};
   bool failed = false;
-  bool hung = false;                 // only the periodic read of the daemon is affected
+  bool hung = false;                 // for the daemon and local guests, but not for DRBD
   std::optional<SimTime> stamped{};  // by a daemon; nullopt if its host has no record of that
 };
 

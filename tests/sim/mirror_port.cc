@@ -116,6 +116,13 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     if (end.link == MirrorLink::verifying) facts.unverified = block * end.unverified;
     if (facts.volume == MirrorVolume::unknown) facts.problem = "I/O error";
     facts.hung = end.has_disk() && end.volume->hung;
+    // The count matters only while another disk hangs, and would otherwise add events to every run.
+    const bool is_watched = std::ranges::any_of(mirrors_.at(name).drbd.ends, [](const auto& one) {
+      return one.second.volume && one.second.volume->hung;
+    });
+    if (is_watched && end.has_disk() && !facts.hung) {
+      facts.reads = static_cast<std::uint64_t>(1 + mirrors_.env.sim.queue.now() / Duration(10000));
+    }
     if (facts.hung) facts.problem = "a read hangs";
     if (lacks_module(end)) facts.problem = "no module";
     return facts;

@@ -33,6 +33,27 @@ std::string describe_end(const SimDrbd& drbd, const DrbdEnd& end) {
   return drbd.is_complete(*end.volume) ? text : text + ", lacks writes";
 }
 
+void mark_hung_guests(SimEnv& env, const std::map<std::string, SimMirror>& mirrors) {
+  for (const auto& [id, host] : env.world.hosts()) {
+    env.world.host(id).on_hung_copy.clear();
+    env.world.host(id).has_spare_copy = false;
+  }
+  for (const auto& [name, mirror] : mirrors) {
+    for (const auto& [id, end] : mirror.drbd.ends) {
+      if (!end.has_disk() || !end.volume->hung) continue;
+      SimHost& host = env.world.host(id);
+      for (const auto& [vm, guest] : host.domains) {
+        if (!has_disk(guest.devices, mirror.device)) continue;
+        host.on_hung_copy.insert(vm);
+        env.had_storage_hang = true;
+      }
+      host.has_spare_copy |= std::ranges::any_of(mirror.drbd.ends, [](const auto& other) {
+        return other.second.has_disk() && !other.second.volume->hung;
+      });
+    }
+  }
+}
+
 std::string describe_record(const Mirror& mirror) {
   std::string text = fmt::format("{} on {}", yaml_value(mirror.phase), name_of(mirror.primary));
   for (const auto& [id, copy] : mirror.copies) {
@@ -100,6 +121,7 @@ void SimMirrors::tick() {
 }
 
 void SimMirrors::changed() {
+  mark_hung_guests(env.sim, all);
   for (auto& entry : all) {
     SimMirror& mirror = entry.second;
     for (const auto& one : mirror.drbd.ends) {

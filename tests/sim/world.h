@@ -13,6 +13,7 @@
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/model/effect.h"
 #include "tests/sim/backup_world.h"
+#include "tests/sim/nfs_server.h"
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"
 
@@ -101,6 +102,8 @@ struct SimHost {
   bool frozen = false;
   bool storage_lost = false;        // guests on this host pause with an I/O error
   bool storage_hung = false;        // I/O on the shared storage neither fails nor returns
+  std::set<VmId> on_hung_copy;      // the guests that wait for the local disk of a mirror
+  bool has_spare_copy = false;      // a disk of a mirror hangs here, and the other one responds
   SimTime heartbeat_at{0};          // when its last heartbeat was written
   SimTime heartbeat_resumed_at{0};  // when a gap of about kHeartbeatTimeout or more last ended
   std::map<VmId, SimDomain> domains;
@@ -269,7 +272,7 @@ struct SimEnv {
   }
   // Returns whether the VM's disks do not respond on the host.
   [[nodiscard]] bool waits_for_storage(const SimHost& host, VmId vm) const {
-    return host.storage_hung && storage_users.contains(vm);
+    return (host.storage_hung && storage_users.contains(vm)) || host.on_hung_copy.contains(vm);
   }
 
   SimQueue own_queue;
@@ -295,6 +298,7 @@ struct SimEnv {
   std::map<NodeId, SimRenewer*> renewers;         // for their datagrams
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
   std::uint64_t last_firmware_version = 0;
+  SimNfsServer nfs;
   SimWorld world;
   SimMirrors* mirrors = nullptr;      // set by SimCluster
   SimVolumeWorld* volumes = nullptr;  // set by SimCluster

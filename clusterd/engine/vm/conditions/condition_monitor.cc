@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/engine/cluster/heartbeats/hung_copies.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 
@@ -134,6 +135,9 @@ ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& con
   }
   for (const auto& [name, storage] : node.storages) {
     if (storage.lost) faults[{ConditionKind::storage, name}] = storage.problem;
+  }
+  if (const std::string* mirror = hung_mirror(state, context.self().node)) {
+    faults[{ConditionKind::storage, *mirror}] = "the local disk of this mirror hangs";
   }
   if (!node.facts.problem.empty()) faults[{ConditionKind::libvirt, "libvirt"}] = node.facts.problem;
   for (const auto& [name, detail] : node.external_faults) {

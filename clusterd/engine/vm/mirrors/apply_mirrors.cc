@@ -165,6 +165,21 @@ void follow_holders(ClusterState& state, const std::string& name,
       .assign_roles(primary, is_current(mirror, second) && awaits_guest_on(state, mirror, second));
 }
 
+// ---- A disk that hangs (M9) ----
+
+void follow_hangs(ClusterState& state) {
+  if (state.feature_level < 4) return;
+  for (auto& [name, mirror] : state.mirrors) {
+    for (auto& [node, copy] : mirror.copies) {
+      const CopyObservation* seen = last_observation(state, mirror, node);
+      const bool hangs = seen != nullptr && seen->facts.hung;
+      if (hangs == copy.hangs) continue;
+      copy.hangs = hangs;
+      copy.hang_changed_at = state.time;
+    }
+  }
+}
+
 // ---- Commands ----
 
 std::optional<Notice> use_blocker(const ClusterState& state, const std::string& name, NodeId node) {
@@ -308,6 +323,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body) {
   if (before != nullptr && body.observed.facts.out_of_sync < before->facts.out_of_sync) {
     mirror->second.advanced_at = state.time;
   }
+  // The first count of a report is no evidence, because its reads may have preceded the hang.
+  if (before != nullptr && before->facts.reads != 0 &&
+      body.observed.facts.reads > before->facts.reads) {
+    copy.read_at = state.time;
+  }
   copy.boot = host->boot;
   copy.reporter = entry.message.incarnation;
   copy.observed = body.observed;
@@ -377,6 +397,7 @@ void settle_mirrors(ClusterState& state, const Body& body, bool reconfigured) {
   if (reconfigured || std::holds_alternative<InstallView>(body)) follow_mirror_declarations(state);
   if (state.mirrors.empty()) return;
   relink_mirrors(state, body);
+  follow_hangs(state);
   if (!state.is_accepted()) {
     for (const auto& [name, mirror] : state.mirrors) MirrorTransitions(state, name).distrust();
   } else if (!view_blocker(state)) {

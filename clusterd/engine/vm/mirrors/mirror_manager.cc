@@ -100,9 +100,13 @@ void select_failure(LocalMirror& local, const std::vector<MirrorAction>& needed)
     local.seen.failure = MirrorFailure{MirrorAction::connect};
 }
 
-void report_copy(StepContext& context, const std::string& name, const MirrorCopy& copy,
+void report_copy(StepContext& context, const std::string& name, const Mirror& mirror,
                  LocalMirror& local) {
+  const NodeId self = context.self().node;
+  const MirrorCopy& copy = mirror.copies.at(self);
   ReportMirror entry{name, local.seen};
+  // M9: only a hung peer needs this evidence, which costs an entry for each read.
+  if (!mirror.copies.at(peer_of(mirror, self)).hangs) entry.observed.facts.reads = 0;
   const MirrorFacts& facts = local.seen.facts;
   // A start must not rely on a role that is being given up.
   if (copy.claim && local.running == MirrorAction::demote) entry.observed.facts.primary = false;
@@ -139,7 +143,7 @@ void operate_copy(StepContext& context, const std::string& name, const Mirror& m
     }
     if (local.running == MirrorAction::verify) local.beginning = mirror.verification->task;
   }
-  report_copy(context, name, mirror.copies.at(context.self().node), local);
+  report_copy(context, name, mirror, local);
 }
 
 }  // namespace

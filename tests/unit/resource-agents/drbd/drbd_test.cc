@@ -182,6 +182,21 @@ TEST_CASE("A disk probe reports each failed read once, and keeps its error") {
   CHECK(has_failed);
   CHECK_FALSE(probe.poll(folder.path, {}));
   CHECK_FALSE(probe.status().ok());
+  CHECK(probe.reads() == 0);
+}
+
+TEST_CASE("A disk probe counts the reads that have succeeded") {
+  const test::TemporaryFolder folder;
+  const std::string device = folder.path + "/disk";
+  std::ofstream(device) << std::string(4096, 'x');
+  DiskProbe probe;
+  for (const unsigned read : {1U, 2U}) {
+    const auto now = DiskProbe::Clock::time_point() + std::chrono::seconds(10 * read);
+    for (int round = 0; round < 1000 && probe.reads() < read; ++round) {
+      REQUIRE_FALSE(probe.poll(device, now));
+    }
+    CHECK(probe.reads() == read);
+  }
 }
 
 TEST_CASE("A volume stamp reveals an earlier image of its volume, also after a restart") {
