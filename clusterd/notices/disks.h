@@ -37,7 +37,8 @@ CLUSTERD_NOTICE(rbd_client_unidentified, (vm, disk, error),
                 "After a failover, {vm} would wait for Ceph to time out its lock on {disk}, "
                 "because its Ceph client is not known: {error}");
 CLUSTERD_NOTICE(nfs_lock_permanent, (vm, disk),
-                "{vm} could not start on another node until its failed host boots again, because "
-                "locks on {disk} never expire with NFSv3. Mount the file system with NFSv4");
+                "The disk {disk} of {vm} is on NFSv3. Depending on the server, its lock does not "
+                "stop a second QEMU from writing, or blocks a failover until the failed host "
+                "boots again. Mount the file system with NFSv4");
 
 }  // namespace clusterd::notice

@@ -131,6 +131,7 @@ Json forecast_view(const Json& forecast) {
           {"drain_problems", forecast.at("drain_problems")},
           {"blocked_by", forecast.at("blocked_by")},
           {"power_loss", forecast.at("power_loss")},
+          {"nfs_locks", forecast.at("nfs_locks")},
           {"steps", steps},
           {"unplaced", unplaced_view(forecast.at("unplaced"))},
           {"reserve_after", reserve_view(forecast.at("reserve"))}};

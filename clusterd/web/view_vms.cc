@@ -254,6 +254,7 @@ Json vm_view(const Json& status, const Json& explanation) {
   view["readiness_problems"] =
       vm.at("readiness").is_null() ? Json() : vm.at("readiness").at("problems");
   view["reasons"] = explanation.at("reasons");
+  view["nfs_locks"] = vm.at("disks").at("nfs_locks");
   view["further_reasons"] = unalarmed_reasons(explanation.at("reasons"), alarms);
   view["nodes"] = explanation.at("nodes");
   view["declaration"] = declaration_view(explanation.at("declaration"));

@@ -118,6 +118,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void on_power_request(const SimHost& host, const DispatchPower& request) override;
   // R34: only the Ceph client of a QEMU process that has ended is blocklisted.
   void on_live_client_blocklisted(const SimHost& host, VmId vm) override;
+  // R43: no running kernel loses its NFS locks. Defined in nfs.cc.
+  void on_live_owner_released(const SimHost& host) override;
   // R35: an exclusive resource is active on at most one host, a VM never runs without its
   // resources, and they stop in reverse order. Defined in resources.cc.
   void on_resource_request(const SimHost& host, const RunResourceAgent& request) override;

@@ -71,6 +71,7 @@ SimCluster::SimCluster(SimOptions options)
           env_, [this](NodeId id) { return view(id); },
           [this](NodeId a, NodeId b) { return together_for(a, b); })),
       devices_(env_, [this](NodeId id, bool on) { power(id, on); }) {
+  env_.nfs = options_.nfs;
   env_.trace.keep(options_.trace_lines);
   env_.trace.echo(options_.echo);
   env_.world.observe(*checkers_);
@@ -274,7 +275,8 @@ void SimCluster::set_hard_rules() {
     for (const Need& need : vm.domain.needs) env_.needs[vm.domain.uuid].insert(need.kind);
     const bool requires_storage =
         vm.policy.requires_ && vm.policy.requires_->contains(options_.storage);
-    if (requires_storage || std::ranges::any_of(vm.domain.needs, needs_same_storage)) {
+    if (requires_storage || std::ranges::any_of(vm.domain.needs, needs_same_storage) ||
+        vm.domain.devices.contains("disk/rbd")) {
       env_.storage_users.insert(vm.domain.uuid);
     }
   }

@@ -57,6 +57,7 @@ struct SimOptions {
   std::uint32_t satellites = 0;  // the last nodes; they are added once the cluster is initialized
   std::uint32_t pairs = 0;       // the last VMs are, or become, fault tolerant in a random run
   bool commands_via_voters = false;  // a command for a satellite's daemon goes to a voter instead
+  SimNfsServer nfs{};                // as it is at first
 
   [[nodiscard]] std::uint32_t voters() const { return nodes - satellites; }
 };

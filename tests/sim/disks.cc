@@ -82,6 +82,10 @@ void SimDisks::sample(VmId vm, Watch& watch) {
       status.lock = DiskLock::denied;
       status.lease = kRbdLockTimeout;
     }
+  } else if (env_.nfs.lease) {
+    disks["vda"] = {.lock = DiskLock::leased,
+                    .lease = std::chrono::ceil<Duration>(*env_.nfs.lease),
+                    .nfs_server = kSimNfsAddress};
   }
   if (!env_.waits_for_storage(host_, vm)) watch.responded_at = env_.queue.now();
   if (env_.queue.now() - std::max(watch.since, watch.responded_at) >= kSeenAsHung) {

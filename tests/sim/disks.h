@@ -29,6 +29,12 @@ class SimDisks final : public Disks {
   // every request for a live client.
   void release(const ReleaseLocks& request) override;
 
+  // The NFS client, in nfs.cc. The first two follow the host's power.
+  void boot();
+  void power_cut();
+  void watch_nfs(const WatchNfsClient& request) override;
+  void release_nfs(const ReleaseNfsOwner& request) override;
+
  private:
   struct Watch {
     Generation generation;
@@ -49,5 +55,8 @@ class SimDisks final : public Disks {
   bool ticking_ = false;
   std::map<VmId, Watch> watches_;
 };
+
+// Gives some random runs an NFS server with faults.
+void draw_nfs(SimNfsServer& server, std::uint64_t seed);
 
 }  // namespace clusterd::sim

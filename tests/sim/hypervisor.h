@@ -39,6 +39,8 @@ class DispatchObserver {
   virtual void on_takeover(const SimHost&, VmId, const IncomingMigration& /*secondary*/) {}
   // The Ceph client of the QEMU process on this host is about to be blocklisted.
   virtual void on_live_client_blocklisted(const SimHost&, VmId) {}
+  // The NFS server is about to discard the state of this host's running kernel.
+  virtual void on_live_owner_released(const SimHost&) {}
   virtual void on_power_request(const SimHost&, const DispatchPower&) {}
   virtual void on_resource_request(const SimHost&, const RunResourceAgent&) {}
   // A start or stop is about to take effect.

@@ -65,6 +65,7 @@ SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, LinkProvider& 
 void SimNode::power_on() {
   if (host_.powered) return;
   env_.world.power_on(host_, BootId{env_.uuid()});
+  disks_.boot();
   env_.trace.log([&] { return name_of(id()) + "      powered on"; });
   env_.on_host(host_, options_.boot, [this] { network_.start(id()); });
   env_.on_host(host_, options_.boot + milliseconds(500), [this] { start_daemon(); });
@@ -80,6 +81,7 @@ void SimNode::power_off() {
   heartbeat_.power_cut();
   resources_.power_cut();
   backups_.power_cut();
+  disks_.power_cut();
   env_.world.power_off(host_);
 }
 
@@ -198,6 +200,8 @@ void SimNode::start_daemon() {
   process_.mirrors = make_mirror_port(env_, host_, sink);
   ports.mirrors = process_.mirrors.get();
   ports.volumes = volumes_.connect(sink);
+  process_.censuses = std::make_unique<SimCensuses>(env_, host_, sink);
+  ports.censuses = process_.censuses.get();
   ports.links = &links_.port(id());
   if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),

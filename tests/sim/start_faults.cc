@@ -48,6 +48,7 @@ std::optional<StartError> start_fault(const SimEnv& env, VmId vm, NodeId node) {
   if (const auto missing = need_fault(env, vm, node)) return missing;
   const auto error = env.start_errors.find({vm, node});
   if (error != env.start_errors.end()) return error->second;
+  if (env.nfs.is_locked(vm, env.queue.now())) return StartError::image_locked;
   const auto lock = env.locked_images.find(vm);
   if (lock == env.locked_images.end() || lock->second <= env.queue.now()) return std::nullopt;
   return StartError::image_locked;

@@ -117,6 +117,7 @@ std::string format_forecast(const ForecastReport& forecast, const Options& optio
     staying.add({one.vm, one.node, or_dash(render(one.reason))});
   }
   text += format_section(staying);
+  for (const Notice& locks : forecast.nfs_locks) text += render(locks) + "\n";
   if (!forecast.degraded.empty()) {
     text += "Memory overcommitted (degraded_memory) on: " + joined(forecast.degraded) + "\n";
   }

@@ -195,6 +195,9 @@ class Drill {
   int conclude(DrillSession& session) {
     const Failure stop = session.stop_reason();
     const Failure failure = session.first_failure();
+    const auto latest = fetch_status(session.options());  // with the canary
+    const auto* status = std::get_if<StatusReport>(&latest);
+    summary_.nfs_locks = nfs_forecasts(status != nullptr ? *status : summary_.status);
     session.begin_clean_up();
     const auto cleaned = session.step("clean up", "", [&] { return clean_up(session); });
     const bool is_clean = cleaned && cleaned->state == StepState::passed;
@@ -209,6 +212,7 @@ class Drill {
     if (cleaned && !is_clean) reply.notices.push_back(notice::drill_not_clean(cleaned->detail));
     if (unrecorded) reply.notices.push_back(*unrecorded);
     if (has_passed) add_omissions(reply);
+    reply.notices.insert(reply.notices.end(), summary_.nfs_locks.begin(), summary_.nfs_locks.end());
     Json details = drill_details(summary_);
     write_report(reply, details);
     return finish(options_, reply, details);

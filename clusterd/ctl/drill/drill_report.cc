@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
@@ -28,6 +30,16 @@ Json versions_json(const DrillSummary& summary) {
 
 }  // namespace
 
+std::vector<Notice> nfs_forecasts(const StatusReport& status) {
+  std::vector<Notice> forecasts;
+  for (const VmReport& vm : status.vms) {
+    for (const Notice& one : vm.disks.nfs_locks) {
+      if (std::ranges::find(forecasts, one) == forecasts.end()) forecasts.push_back(one);
+    }
+  }
+  return forecasts;
+}
+
 std::string format_drill_report(const DrillSummary& summary) {
   Table steps({"STEP", "SUBJECT", "RESULT", "DURATION", "DETAIL"});
   for (const auto& [step, subject, outcome, took] : summary.steps) {
@@ -41,11 +53,14 @@ std::string format_drill_report(const DrillSummary& summary) {
     for (const Json& value : node) row.push_back(or_dash(value.get<std::string>()));
     versions.add(std::move(row));
   }
+  std::string locks;
+  for (const Notice& one : summary.nfs_locks) locks += "- " + render(one) + ".\n";
+  if (!locks.empty()) locks = "## NFS locks\n\n" + locks + "\n";
   return fmt::format(
-      "# Drill of the cluster {}\n\n{}.\n\nIt began on {} at {}.\n\n## Steps\n\n{}\n## "
+      "# Drill of the cluster {}\n\n{}.\n\nIt began on {} at {}.\n\n## Steps\n\n{}\n{}## "
       "Versions\n\n{}",
       summary.status.name, sanitize_line(render(summary.result), std::string::npos), summary.node,
-      format_time(summary.began), steps.markdown(), versions.markdown());
+      format_time(summary.began), steps.markdown(), locks, versions.markdown());
 }
 
 Json drill_details(const DrillSummary& summary) {

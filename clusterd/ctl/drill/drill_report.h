@@ -15,7 +15,11 @@ struct DrillSummary {
   HostTable hosts;
   std::vector<StepResult> steps;
   Notice result;
+  std::vector<Notice> nfs_locks;  // at the end, when a fence has shown what the servers do
 };
+
+// Returns the distinct forecasts for the NFS locks of all VMs.
+[[nodiscard]] std::vector<Notice> nfs_forecasts(const StatusReport& status);
 
 // Returns the report in Markdown.
 [[nodiscard]] std::string format_drill_report(const DrillSummary& summary);

@@ -269,6 +269,7 @@ std::string format_explanation(const Json& json) {
   const auto report = read_report<ExplainReport>(json);
   std::string text = format_vm_heading(report.vm, json.at("declaration"));
   for (const Notice& reason : report.reasons) text += "  " + render(reason) + "\n";
+  for (const Notice& locks : report.vm.disks.nfs_locks) text += "  " + render(locks) + "\n";
   Table table({"NODE", "ELIGIBLE", "REASON"});
   for (const ExplainReport::Candidate& candidate : report.nodes) {
     table.add({candidate.node, candidate.fits ? "yes" : "no", render(candidate.reason)});

@@ -527,6 +527,9 @@ ForecastReport report_forecast(const ClusterState& state, const Forecast& foreca
   for (const PlannedAction& action : forecast.actions) {
     report.actions.push_back(
         {vm_name(state, action.vm), action.kind, node(action.from), node(action.to)});
+    if (action.kind == ActionKind::start && action.from && forecast.down.contains(*action.from)) {
+      add_nfs_forecasts(state, action.vm, forecast.down, report.nfs_locks);
+    }
   }
   for (const Unplaced& unplaced : forecast.unplaced) {
     ForecastReport::Unplaced shown{

@@ -203,7 +203,7 @@ TEST_CASE("json: a forecast has all its keys and values") {
             why +
             R"(,"power_loss":[]},)"
             R"("reserve_before":null,"drain_rejected":null,"drain_problems":[],)"
-            R"("drain_warnings":[],"power_loss":[]})");
+            R"("drain_warnings":[],"nfs_locks":[],"power_loss":[]})");
 }
 
 TEST_CASE("json: a report that was read back has the same JSON") {

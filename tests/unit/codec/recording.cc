@@ -21,6 +21,7 @@ std::vector<Event> guest_events(VmId vm) {
       GuestRepaired{vm, 3, true, "exit code 0"},
       GuestRebooted{vm, "its watchdog reset it"},
       GuestResumed{vm},
+      ReportCensus{NodeId(2), ClusterTime{5000}, {1, {vm}, {}, true, false}},
       GuestDisksSampled{vm, 3, 1200},
       DiagnosticsSaved{vm, "20270101T000000Z"},
   };
@@ -100,6 +101,8 @@ std::vector<Event> sample_events() {
       GuestAddressesChanged{vm, 2, {"192.0.2.7"}},
       GuestCommandEnded{vm, false, "exit code 1"},
       ResourceAgentEnded{"fs", AgentResult::failed, "timeout"},
+      ReportNfsClient{{}, {{"192.0.2.9:2049", 2, "Linux NFSv4.2 n1"}}},
+      NfsOwnerReleased{{op, {NodeId(2), {}}, {"192.0.2.9:2049"}}, NfsOutcome::failed, "no reply"},
       ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}},
       LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}};
   for (const Event& event : guest_events(vm)) events.push_back(event);

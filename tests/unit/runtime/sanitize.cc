@@ -34,6 +34,19 @@ TEST_CASE("sanitize: any machine type or CPU name from libvirt becomes valid") {
   CHECK_FALSE(validate(message));
 }
 
+TEST_CASE("sanitize: an NFS owner is never changed, and the mounts are limited in number") {
+  ReportNfsClient report;
+  report.mounts.assign(kMaxNfsMounts + 1, {"192.0.2.9:2049", 2, "Linux NFSv4.2 id/n1"});
+  report.mounts.front().owner += '\x01';
+  Event event = report;
+  sanitize(event);
+  const auto& clean = std::get<ReportNfsClient>(event);
+  CHECK(clean.mounts.front() == NfsMount{"192.0.2.9:2049", 2, "", NfsObstacle::usual_owner});
+  CHECK(clean.mounts.back() == report.mounts.back());
+  CHECK_FALSE(validate(Message{Epoch(1), Incarnation(1), ClusterTime{1}, clean}));
+  CHECK(validate(Message{Epoch(1), Incarnation(1), ClusterTime{1}, report}));
+}
+
 TEST_CASE("sanitize: undeclared domains become valid and are limited in number") {
   HostFacts facts;
   for (std::uint8_t i = 0; i < 255; ++i) {

@@ -66,6 +66,19 @@ TEST_CASE("checkers: F1 and F2 catch a takeover that would lose what a client ha
   CHECK(bench.rule() == (fault == "stale" ? "F2" : "F1"));
 }
 
+TEST_CASE("checkers: R43 catches a release that arrives while its owner has power") {
+  Bench bench;
+  for (std::uint32_t n = 1; n <= 3; ++n) SimDisks(bench.env, bench.host(n), bench.checkers).boot();
+  const bool is_off = GENERATE(true, false);
+  if (is_off) bench.env.world.power_off(bench.host(1));
+  SimDisks sender(bench.env, bench.host(2), bench.checkers);
+  sender.release_nfs({.mount = {.owner = bench.env.nfs.clients.at(NodeId(1)).owner}});
+  sender.disconnect();
+  while (bench.env.queue.step(std::chrono::seconds(1))) continue;
+  CHECK(bench.env.nfs.releases == 1);
+  CHECK(bench.rule() == (is_off ? "" : "R43"));
+}
+
 TEST_CASE("checkers: F2 catches a primary that leaves a valid secondary") {
   Bench bench;
   const OpId id{Epoch(1), LogIndex(4)};
@@ -364,6 +377,24 @@ TEST_CASE("checkers: S6 catches a fence although too many hosts were lost recent
   fence.op.index = LogIndex(3);
   bench.checkers.on_power_request(bench.host(1), fence);
   CHECK(bench.rule() == "S6");
+}
+
+TEST_CASE("checkers: R22 catches a default fence that ends a working guest") {
+  DispatchPower fence;
+  fence.kind = PowerOpKind::fence;
+  fence.op = OpId{Epoch(1), LogIndex(1)};
+  fence.target = NodeId(2);
+  Bench bench;
+  bench.state.nodes[NodeId(2)].daemon_down_since.emplace();
+  SimDomain& guest = bench.host(2).domains[vm_id(1)];
+  guest.agent = true;
+  guest.state = DomainState::crashed;
+  bench.checkers.on_power_request(bench.host(1), fence);
+  CHECK(bench.rule().empty());
+  guest.state = DomainState::running;
+  fence.op.index = LogIndex(2);
+  bench.checkers.on_power_request(bench.host(1), fence);
+  CHECK(bench.rule() == "R22");
 }
 
 TEST_CASE("checkers: S6 catches self-fencing, fencing a group member, and a fencing loop") {

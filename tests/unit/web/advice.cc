@@ -29,7 +29,7 @@ std::set<std::string> alarm_codes() {
       "hung_io_undetectable",   "http_listen_failed",   "nfs_lock_permanent",
       "plan_awaits_site",       "rbd_blocklist_denied", "rbd_client_unidentified",
       "rbd_release_failed",     "resource_failed",      "resource_stop_failed",
-      "site_listen_failed"};
+      "site_listen_failed",     "nfs_release_failed"};
   for (const NoticeDefinition& notice : notice_catalog()) {
     if (notice.code.starts_with("alarm_")) codes.emplace(notice.code);
   }

@@ -38,7 +38,7 @@ Json empty_forecast() {
   return {{"drain_problems", none}, {"feasible", true},   {"actions", none},
           {"staying", none},        {"unplaced", none},   {"unrecovered", none},
           {"blocked_by", nullptr},  {"reserve", nullptr}, {"drain_rejected", nullptr},
-          {"power_loss", none}};
+          {"power_loss", none},     {"nfs_locks", none}};
 }
 
 // Returns [count, state, reason] for each group of the first node.

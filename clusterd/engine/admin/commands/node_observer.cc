@@ -8,6 +8,7 @@
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
+#include "clusterd/engine/vm/nfs/nfs_owners.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/engine/vm/volumes/volume_jobs.h"
 
@@ -50,6 +51,7 @@ void release_dead_boot(ClusterState& state, const NodeBoot& host, Cause next_cau
   if (node.boot == host.boot) node.resources.clear();
   release_plans_of(state, host);
   release_volume_jobs(state, host);
+  queue_nfs_releases(state, host);
 }
 
 }  // namespace

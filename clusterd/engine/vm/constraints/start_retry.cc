@@ -7,6 +7,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/nfs/nfs_owners.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -145,6 +146,10 @@ bool record_start_failure(const ClusterState& state, VmState& vm, const VmOperat
 
   StartFailures& starts = vm.failures.starts;
   if (std::exchange(starts.repaired, false) && error_class == StartErrorClass::node) {
+    failure.retry_at = state.time;
+  }
+  // The lock may have been released while this start was failing (R43).
+  if (error == StartError::image_locked && has_released_since(state, operation.since)) {
     failure.retry_at = state.time;
   }
   erase_if(starts.nodes, [&](const auto& entry) { return !state.nodes.contains(entry.first); });

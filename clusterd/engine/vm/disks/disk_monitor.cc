@@ -26,6 +26,7 @@ void DiskMonitor::reconcile(StepContext& context, const VmScope& changed) {
   const VmTable& vms = context.state().vms;
   VmScope scope = unlogged_.take();
   scope.add(changed);
+  if (context.state().feature_level >= kNfsReleaseLevel) scope.add(above_level_.take());
   for (const VmId& id : scope.deleted(vms, watches_)) unwatch(context, id);
   scope.for_each(vms, [&](const VmId& id, const VmState& vm) {
     if (!may_report_disks(vm, context.self_boot())) return unwatch(context, id);
@@ -54,15 +55,22 @@ void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
   const ClusterState& state = context.state();
   const auto& watch = watches_.at(vm);
   if (!watch.observed) return;
+  DiskStatuses observed = *watch.observed;
+  if (state.feature_level < kNfsReleaseLevel) {
+    // The log omits the server. It is reported as soon as the level has been raised.
+    for (auto& [name, disk] : observed) {
+      if (!std::exchange(disk.nfs_server, {}).empty()) above_level_.add(vm);
+    }
+  }
   const WatchedDisks* logged = watched_disks(state, vm);
   const bool nothing_logged = logged == nullptr || logged->disks.empty();
   const bool disks_logged =
-      watch.observed->empty() ? nothing_logged : *watch.observed == current_disks(state, vm);
+      observed.empty() ? nothing_logged : observed == current_disks(state, vm);
   const bool qemu_logged = watch.qemu_hung == is_qemu_hung(state, vm) &&
                            (!watch.qemu_hung || watch.qemu_in_io == logged->qemu_in_io);
   if (disks_logged && qemu_logged) return;
   context.propose(
-      ReportDisks{vm, watch.generation, *watch.observed, watch.qemu_hung, watch.qemu_in_io});
+      ReportDisks{vm, watch.generation, std::move(observed), watch.qemu_hung, watch.qemu_in_io});
   unlogged_.add(vm);
 }
 

@@ -20,7 +20,7 @@ class DiskMonitor {
   // depends on them, on the open operations and on the entries that are not yet logged.
   void reconcile(StepContext& context, const VmScope& changed);
 
-  CLUSTERD_FIELDS(s.watches_, s.unlogged_, s.releasing_, s.results_);
+  CLUSTERD_FIELDS(s.watches_, s.unlogged_, s.releasing_, s.results_, s.above_level_);
 
  private:
   struct Watch {
@@ -42,6 +42,7 @@ class DiskMonitor {
   VmScope unlogged_;                      // their observation may differ from the log
   std::map<VmId, Generation> releasing_;  // the WatchedDisks::generation whose locks were requested
   std::map<VmId, LocksReleased> results_;  // not yet logged
+  VmScope above_level_;  // the feature level keeps a part of their observation out of the log
 };
 
 }  // namespace clusterd

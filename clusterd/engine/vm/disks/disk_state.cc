@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/engine/vm/nfs/nfs_status.h"
 #include "clusterd/notices/disks.h"
 #include "clusterd/notices/status.h"
 
@@ -143,11 +144,27 @@ bool is_qemu_hung(const ClusterState& state, const VmId& id) {
 
 std::optional<Duration> lock_lease(const ClusterState& state, const VmId& id) {
   Duration longest{0};
-  for (const auto& [name, disk] : current_disks(state, id)) {
+  const WatchedDisks* logged = current_record(state, id);
+  if (logged == nullptr) return longest;
+  for (const auto& [name, disk] : logged->disks) {
     if (disk.lock == DiskLock::permanent) return std::nullopt;
+    if (disk.lock == DiskLock::leased && forecast_nfs_lock(state, logged->host, disk).is_released) {
+      continue;
+    }
     longest = std::max(longest, disk.lease);
   }
   return longest;
+}
+
+void add_nfs_forecasts(const ClusterState& state, const VmId& id, const FlatSet<NodeId>& down,
+                       std::vector<Notice>& forecasts) {
+  const WatchedDisks* logged = current_record(state, id);
+  if (logged == nullptr) return;
+  for (const auto& [name, disk] : logged->disks) {
+    if (disk.lock != DiskLock::leased) continue;
+    Notice text = forecast_nfs_lock(state, logged->host, disk, down).text;
+    if (std::ranges::find(forecasts, text) == forecasts.end()) forecasts.push_back(std::move(text));
+  }
 }
 
 void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, VmReport& report) {
@@ -155,6 +172,7 @@ void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, Vm
   if (logged == nullptr) return;
   VmReport::Disks& disks = report.disks;
   disks.lock_lease = lock_lease(state, id);
+  add_nfs_forecasts(state, id, {}, disks.nfs_locks);
   const std::string node = node_name(state, logged->host.node);
   for (const auto& [name, disk] : current_disks(state, id)) {
     if (auto io = io_notice(report.name, name, node, disk.io)) disks.io_problems.push_back(*io);

@@ -22,8 +22,12 @@ std::optional<Notice> on(ApplyContext& entry, const LocksReleased& body);
 // Returns whether the VM's current QEMU process was reported as hung. The VM must exist.
 [[nodiscard]] bool is_qemu_hung(const ClusterState& state, const VmId& id);
 // Returns how long after a failure of its host the VM's locks would delay it, or nullopt if they
-// would not expire. The VM must exist.
+// may not expire. A lock that another node would release counts as 0. The VM must exist.
 [[nodiscard]] std::optional<Duration> lock_lease(const ClusterState& state, const VmId& id);
+// Adds what would happen to the VM's NFSv4 locks if its host and the nodes in `down` failed, as far
+// as `forecasts` does not contain it yet.
+void add_nfs_forecasts(const ClusterState& state, const VmId& id, const FlatSet<NodeId>& down,
+                       std::vector<Notice>& forecasts);
 
 // A failure to remove a lock is reported for this long.
 inline constexpr Duration kReleaseAlarm{15 * 60 * 1000};

@@ -11,6 +11,7 @@
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/nfs/nfs_owners.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/vm.h"
@@ -235,6 +236,11 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   // (R8). Disarming does not block a start that was logged before it (R28).
   if (operation.kind == VmOpKind::start && view_blocker(state)) return;
   if (operation.kind == VmOpKind::start && !await_storage(context, id, vm)) return;
+  // A start that meets the lock of a dead boot costs more than a short wait for its release (R43).
+  if (operation.kind == VmOpKind::start && awaits_nfs_release(state, vm) &&
+      context.cluster_now() < operation.since + kNfsReleaseWait) {
+    return context.wake_at(operation.since + kNfsReleaseWait);
+  }
   const bool conditional =
       operation.cause == Cause::unhealthy || operation.cause == Cause::io_error;
   if (conditional && domains_.find(id) == nullptr) return;  // a new daemon has not queried it yet
