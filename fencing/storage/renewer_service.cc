@@ -45,6 +45,7 @@ Result<std::shared_ptr<RenewerService>> RenewerService::start(RenewerOptions opt
   struct stat socket {};
   if (stat(options.socket.c_str(), &socket) != 0) return system_error(options.socket, errno);
   std::shared_ptr<RenewerService> service(new RenewerService(std::move(options), socket.st_ino));
+  service->restore_memory();
   // The thread is never joined, because it blocks for as long as Corosync hangs.
   std::thread([service] { service->follow_corosync(); }).detach();
   return service;
@@ -96,8 +97,28 @@ void RenewerService::follow_corosync() {
     } else if (endpoints) {
       endpoints_due = {};
     }
+    save_memory();
     changed_.wait_for(lock, kKeyInterval, [this] { return stopped_; });
   }
+}
+
+void RenewerService::restore_memory() {
+  auto memory = load_renewer_memory(options_.socket);
+  if (!memory) {
+    std::fprintf(stderr, "%s\n", memory.error().message.c_str());
+  } else if (const std::optional<RenewerMemory>& saved = memory.value()) {
+    keys_ = saved->keys;
+    endpoints_ = saved->endpoints;
+  }
+}
+
+// The file belongs to the process that has the socket. A failure is retried with the next keys.
+void RenewerService::save_memory() {
+  if (stopped_ || !keys_ || !owns_socket()) return;
+  const Status saved = save_renewer_memory(options_.socket, {keys_.value(), endpoints_});
+  const std::string problem = saved ? "" : saved.error().message;
+  if (!saved && problem != save_problem_) std::fprintf(stderr, "%s\n", problem.c_str());
+  save_problem_ = problem;
 }
 
 std::vector<pollfd> RenewerService::waits() const {

@@ -24,21 +24,15 @@
 #include "clusterd/model/cluster/lease_renewer.h"
 #include "clusterd/os/descriptor.h"
 #include "fencing/storage/heartbeat_protocol.h"
+#include "fencing/storage/renewer_memory.h"
 #include "fencing/storage/slots.h"
 
 namespace clusterd::storage {
 
-// Where the renewer of a node receives datagrams on one link.
-struct RenewerEndpoint {
-  NodeId node;
-  std::uint32_t link = 0;
-  sockaddr_storage address{};
-};
-
 struct RenewerOptions {
   std::string socket;           // on which this process listens for the daemon
   std::string watchdog_socket;  // of clusterd-watchdog
-  // These may block. After a failure, the last result stays in use.
+  // These may block. After a failure, the last result stays in use, also after a restart.
   std::function<Result<SlotKeys>()> read_keys;
   std::function<Result<std::vector<RenewerEndpoint>>(std::uint16_t port)> read_endpoints;
 };
@@ -75,6 +69,8 @@ class RenewerService {
   RenewerService(RenewerOptions options, ino_t socket_inode);
   void follow_corosync();
   // The following methods require `mutex_`.
+  void restore_memory();
+  void save_memory();
   void bind_sockets();
   void send_pings();
   void receive_datagrams(int socket);
@@ -91,6 +87,7 @@ class RenewerService {
   Result<SlotKeys> keys_ = Error{"it has not been read yet"};
   std::vector<RenewerEndpoint> endpoints_;
   bool has_endpoints_of_request_ = false;
+  std::string save_problem_;                     // why the RenewerMemory could not be saved
   std::map<std::uint32_t, LinkSocket> sockets_;  // by link
   Instant next_ping_;
   Descriptor watchdog_;

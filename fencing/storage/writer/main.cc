@@ -4,16 +4,21 @@
 #include <cstdio>
 #include <cstdlib>
 #include <optional>
+#include <thread>
 #include <utility>
 
 #include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/base/version.h"
+#include "clusterd/os/start_thread.h"
+#include "fencing/census/census_exchange.h"
 #include "fencing/storage/heartbeat_writer.h"
 #include "fencing/watchdog/watchdog_protocol.h"
 
 namespace clusterd::storage {
 namespace {
+
+volatile std::sig_atomic_t terminated = 0;
 
 Result<SlotKeys> read_keys() {
   auto current = corosync::read_corosync_key();
@@ -48,7 +53,8 @@ int main(int argc, char** argv) {
     std::fputs("usage: clusterd-heartbeat (takes no arguments; configured by clusterd)\n", stderr);
     return 2;
   }
-  const auto writer = storage::HeartbeatWriter::create(
+  std::signal(SIGTERM, [](int) { storage::terminated = 1; });
+  auto writer = storage::HeartbeatWriter::create(
       {storage::kHeartbeatSocket, watchdog::kWatchdogSocket, storage::read_keys,
        [known = std::optional<corosync::KnetLinks>()](std::uint16_t port) mutable {
          return storage::read_endpoints(known, port);
@@ -57,10 +63,15 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "%s\n", writer.error().message.c_str());
     return 1;
   }
-  while (writer.value()->run_once(std::chrono::hours(1))) {
+  start_thread_without_signals(census::serve_censuses).detach();
+  while (storage::terminated == 0 && writer.value()->run_once(std::chrono::hours(1))) {
   }
+  // A thread that is blocked on the storage outlives the process and keeps its descriptors open.
+  // The next process needs the UDP port.
+  std::move(writer).value().reset();
+  // Threads may also be blocked in Corosync, so no static destructor may run.
+  if (storage::terminated != 0) std::_Exit(0);
   std::fprintf(stderr, "%s was removed or replaced. Exiting, to be restarted\n",
                storage::kHeartbeatSocket);
-  // Threads may be blocked on the storage or in Corosync, so no destructor may run.
   std::_Exit(1);
 }

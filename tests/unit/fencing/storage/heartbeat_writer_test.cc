@@ -3,10 +3,12 @@
 #include "fencing/storage/heartbeat_writer.h"
 
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
+#include <cstring>
 #include <filesystem>
 #include <functional>
 #include <thread>
@@ -232,6 +234,48 @@ TEST_CASE("heartbeat writer: a restarted writer resumes, unless a daemon has fou
   port.configure(bench.request(2, 1));
   port.configure_renewer(TwoNodes::renewer(2, 1));
   bench.until([&] { return bench.reports.contains(2) && bench.reports.at(2).paths.storage; });
+}
+
+TEST_CASE("heartbeat writer: a restarted writer needs neither its daemon nor Corosync") {
+  TwoNodes bench;
+  const auto options = [&](int host) {
+    RenewerOptions linked = bench.options(host);
+    linked.read_endpoints = [](std::uint16_t port) -> Result<std::vector<RenewerEndpoint>> {
+      std::vector<RenewerEndpoint> endpoints{{NodeId(1)}, {NodeId(2)}};
+      for (RenewerEndpoint& one : endpoints) {
+        // Each process has its own loopback addresses.
+        const auto own = static_cast<std::uint32_t>(getpid() % 0xffff + 1) << 8;
+        const sockaddr_in address{
+            AF_INET, htons(port), {htonl(0x7f000000 | own | one.node.value)}, {}};
+        std::memcpy(&one.address, &address, sizeof address);
+      }
+      return endpoints;
+    };
+    return linked;
+  };
+  {
+    const RunningWriter writer(HeartbeatWriter::create(options(1)));
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {.socket = bench.socket(1), .port = 25403});
+    daemon.configure(bench.request(1, 2));
+    daemon.configure_renewer(TwoNodes::renewer(1, 2));
+    bench.until([&] {
+      const auto memory = load_renewer_memory(bench.socket(1)).value();
+      return memory && memory->endpoints.size() == 2;
+    });
+  }
+  using std::filesystem::perms;
+  CHECK(std::filesystem::status(renewer_memory_path(bench.socket(1))).permissions() ==
+        (perms::owner_read | perms::owner_write));
+  RenewerOptions alone = bench.options(1);
+  alone.read_keys = []() -> Result<SlotKeys> { return Error{"Corosync is not running"}; };
+  const RunningWriter one(HeartbeatWriter::create(alone));
+  const RunningWriter two(HeartbeatWriter::create(options(2)));
+  HeartbeatClient port(*bench.loop, *bench.queue, {.socket = bench.socket(2), .port = 25403});
+  port.configure(bench.request(2, 1));
+  port.configure_renewer(TwoNodes::renewer(2, 1));
+  bench.until([&] {
+    return bench.reports.contains(2) && bench.reports.at(2).paths == LeasePaths{true, true};
+  });
 }
 
 TEST_CASE("heartbeat writer: the saved request keeps what a new daemon leaves unchanged") {
