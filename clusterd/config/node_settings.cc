@@ -17,6 +17,12 @@ bool has_privileged_port(const std::string& listen) {
   return port > 0 && port < 1024;
 }
 
+ArmWatchdog read_arm_watchdog(const YamlValue& value) {
+  const auto word = value.text(schema::formats::text(limits::kDetail));
+  if (word == "auto") return ArmWatchdog::automatic;
+  return word && value.boolean().value_or(false) ? ArmWatchdog::yes : ArmWatchdog::no;
+}
+
 // Checks the keys of single sign-on together. Each of them must be valid by itself.
 void check_web_proxy(const YamlValue& root, const NodeSettings& settings) {
   const auto secret = root.find("web_proxy_secret_file");
@@ -69,8 +75,10 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
   };
   const auto token_file = [&](const YamlValue& v) { settings.alert_token = load_token(v); };
   const auto secret_file = [&](const YamlValue& v) { settings.web_proxy.secret = load_token(v); };
+  const auto arm = [&](const YamlValue& v) { settings.arm_watchdog = read_arm_watchdog(v); };
   read_section(*root, settings,
                {{"virt_type", virt_type},
+                {"arm_watchdog", arm},
                 {"web_config", web_config},
                 {"alert_token_file", token_file},
                 {"web_proxy_secret_file", secret_file}});

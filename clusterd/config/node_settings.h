@@ -17,6 +17,9 @@ namespace clusterd::config {
 
 inline constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
 
+// Applies with `on_quorum_loss: auto` (docs/design/watchdogs.md#arming-by-default).
+enum class ArmWatchdog : std::uint8_t { no, yes, automatic };
+
 struct NodeSettings {
   std::string libvirt_uri = "qemu:///system";
   std::string metrics_listen = "127.0.0.1:9465";
@@ -25,7 +28,6 @@ struct NodeSettings {
   std::string boot_id_file = "/proc/sys/kernel/random/boot_id";
   std::string machine_id_file = "/etc/machine-id";
   std::string watchdog_device;                    // empty: none
-  bool arm_watchdog = false;                      // applies with on_quorum_loss: auto
   std::string notify;                             // a program to run for each event; empty: none
   std::uint64_t recording_size = 64ULL << 20;     // bytes; 0 disables recording
   std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables guest diagnostics
@@ -45,6 +47,7 @@ struct NodeSettings {
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
   std::string alert_token;        // from `alert_token_file`; empty disables the webhook
   WebProxy web_proxy;             // its secret is from `web_proxy_secret_file`
+  ArmWatchdog arm_watchdog = ArmWatchdog::no;
 
   CLUSTERD_KEYS(
       Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
@@ -54,7 +57,7 @@ struct NodeSettings {
       Key("boot_id_file", s.boot_id_file, as::text(limits::kDetail)),
       Key("machine_id_file", s.machine_id_file, as::text(limits::kDetail)),
       Key("watchdog_device", s.watchdog_device, as::text(limits::kDetail)),
-      Key("arm_watchdog", s.arm_watchdog), Key("notify", s.notify, as::text(limits::kDetail)),
+      Key("notify", s.notify, as::text(limits::kDetail)),
       Key("recording_size", s.recording_size, as::size(8ULL << 20, 16ULL << 30).or_zero()),
       Key("diagnostics_size", s.diagnostics_size, as::size(64ULL << 20, 1ULL << 40).or_zero()),
       Key("scratch_dir", s.scratch_dir, as::kPath),

@@ -16,6 +16,7 @@
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/wall_clock.h"
 #include "resource-agents/colo/colo_driver.h"
+#include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::node_daemon {
@@ -33,9 +34,12 @@ probes::GuestProberOptions prober_options(metrics::MetricsExporter& metrics) {
 }
 
 disks::DiskWatcherOptions disk_options(const config::NodeSettings& settings,
-                                       metrics::MetricsExporter& metrics) {
+                                       metrics::MetricsExporter& metrics,
+                                       std::function<void(const std::string&)> warn) {
   disks::DiskWatcherOptions options;
   options.uri = settings.libvirt_uri;
+  options.nfs.files.boot_id = settings.boot_id_file;
+  options.nfs.warn = std::move(warn);
   options.detect_hung_io = settings.detect_hung_io;
   options.exports_local_files = read_keys("/etc/libvirt/qemu.conf").contains("shared_filesystems");
   options.called = [&metrics](const char* function) { metrics.count_libvirt_call(function); };
@@ -45,6 +49,12 @@ disks::DiskWatcherOptions disk_options(const config::NodeSettings& settings,
 storage::HeartbeatClientOptions heartbeat_options(const config::NodeSettings& settings,
                                                   metrics::MetricsExporter& metrics) {
   storage::HeartbeatClientOptions options;
+  options.read_ceph_key = [uri = settings.libvirt_uri](const Need& disk) {
+    libvirt::CallCounter uncounted;
+    libvirt::Session session(uri, uncounted);
+    const disks::DiskWatcherOptions installed;
+    return disks::RbdTool(installed.rbd_program, installed.secrets).key_of(session, disk);
+  };
   // The ports above that of the link probes belong to Corosync.
   if (settings.link_probe_port != 0)
     options.port = static_cast<std::uint16_t>(settings.link_probe_port - 1);
@@ -65,8 +75,9 @@ libvirt::FirmwareOptions firmware_options() {
 WatchdogFacts watchdog_facts(const config::NodeSettings& settings) {
   const auto corosync = corosync::read_corosync_settings();  // see firmware_options() for a failure
   return {.has_device = !settings.watchdog_device.empty(),
-          .chosen = settings.arm_watchdog,
-          .single_link = corosync && corosync.value().links < 2};
+          .chosen = settings.arm_watchdog == config::ArmWatchdog::yes,
+          .single_link = corosync && corosync.value().links < 2,
+          .automatic = settings.arm_watchdog == config::ArmWatchdog::automatic};
 }
 
 }  // namespace
@@ -78,7 +89,11 @@ NodeAdapters::NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics,
       settings_(settings),
       hooks_(std::move(hooks)),
       events_(loop, hooks_.consume),
-      disks_(disk_options(settings, metrics), events_),
+      disks_(disk_options(settings, metrics,
+                          [this](const std::string& line) {
+                            loop_.post([this, line] { hooks_.log(qb::LogLevel::warning, line); });
+                          }),
+             events_),
       hypervisor_(libvirt_options(may_sleep), events_),
       store_(make_store()),
       fencer_(events_),

@@ -162,7 +162,13 @@ CLUSTERD_NOTICE(doctor_watchdog_unsafe, (node, cause),
 CLUSTERD_NOTICE(doctor_lease_without_storage, (node),
                 "{node} cannot renew its watchdog lease through shared storage, so it is reset if "
                 "the cluster network fails for longer than the lease. Check that half of the nodes "
-                "share a storage with heartbeats, and that Corosync has a key");
+                "share a storage with heartbeats, and that Corosync has a key. `cluster setup "
+                "--watchdog auto` arms a watchdog only while it has that path");
+CLUSTERD_NOTICE(
+    doctor_watchdog_awaits_path, (nodes),
+    "The watchdogs of {nodes} are off, because no storage heartbeat renews their "
+    "leases. To arm them anyway, set cluster.on_quorum_loss to self_fence. A failure of "
+    "the whole cluster network then resets these hosts");
 CLUSTERD_NOTICE(doctor_lease_without_network, (node),
                 "{node} cannot renew its watchdog lease over the network without its daemon and "
                 "Corosync. Check that clusterd-heartbeat runs on all nodes, and that the firewalls "

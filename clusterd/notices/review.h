@@ -23,5 +23,11 @@ CLUSTERD_NOTICE(review_watchdog_unused, (nodes),
                 "`self_fence` arms them, but they reset their hosts if the whole cluster network "
                 "fails and no storage with heartbeats is reached in another way. To keep them off "
                 "without this warning, set `freeze`");
+CLUSTERD_NOTICE(
+    review_watchdog_awaits_path, (nodes),
+    "the watchdogs of {nodes} stay off while no storage heartbeat renews their leases, "
+    "so a loss of power needs an operator. `self_fence` arms them anyway, and a failure "
+    "of the whole cluster network then resets these hosts. To keep them off without "
+    "this warning, set `freeze`");
 
 }  // namespace clusterd::notice

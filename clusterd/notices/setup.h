@@ -151,6 +151,10 @@ CLUSTERD_NOTICE(setup_watchdog_declined, (nodes),
 CLUSTERD_NOTICE(setup_watchdog_chosen, (nodes),
                 "The watchdogs of {nodes} are armed while the cluster has VMs, unless you declare "
                 "`on_quorum_loss: freeze`. They reset a host that is cut off from all networks");
+CLUSTERD_NOTICE(setup_watchdog_automatic, (nodes),
+                "The watchdogs of {nodes} are armed while the VMs' shared storage renews their "
+                "leases too, so that a failure of the cluster network alone resets no host. "
+                "Without shared storage, they stay off. `--watchdog yes` arms them in any case");
 
 // ---- Steps ----
 

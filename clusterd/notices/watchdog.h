@@ -13,6 +13,9 @@ CLUSTERD_NOTICE(watchdog_needs_three_nodes, (), "watchdog fencing needs at least
 CLUSTERD_NOTICE(watchdog_lease_too_short, (lease, required),
                 "a lease of {lease} would expire during any Corosync membership change; the "
                 "minimum is {required}");
+CLUSTERD_NOTICE(watchdog_awaits_second_path, (),
+                "no storage heartbeat renews its lease, so a failure of the cluster network would "
+                "reset the host (to accept that: cluster.on_quorum_loss: self_fence)");
 CLUSTERD_NOTICE(watchdog_not_armed, (node), "the watchdog of {node} is not armed");
 CLUSTERD_NOTICE(watchdog_may_be_suspended, (node),
                 "{node} can be suspended, which also stops its watchdog");

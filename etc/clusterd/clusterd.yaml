@@ -14,7 +14,7 @@
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id
 # machine_id_file: /etc/machine-id
-# arm_watchdog: false              # whether on_quorum_loss: auto arms watchdog_device
+# arm_watchdog: false              # true arms watchdog_device; auto does while a storage renews it
 # detect_hung_io: true             # query QEMU for hung requests, which taints the domain
 # diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
 # recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording

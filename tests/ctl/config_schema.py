@@ -169,6 +169,8 @@ class Schema(unittest.TestCase):
             with self.subTest(text):
                 self.assertFalse(CLUSTER.is_valid(yaml.safe_load(text)))
         self.assertFalse(NODE.is_valid({"virt_type": "xen"}))
+        self.assertFalse(NODE.is_valid({"arm_watchdog": "maybe"}))
+        self.assertTrue(NODE.is_valid({"arm_watchdog": "auto"}))
         self.assertFalse(NODE.is_valid({"nodes": {}}))
 
     def assert_results(self, valid, invalid):

@@ -18,6 +18,7 @@
 #include "tests/sim/site_workload.h"
 #include "tests/sim/snapshot_workload.h"
 #include "tests/sim/storage_workload.h"
+#include "tests/sim/switch_workload.h"
 #include "tests/sim/volume_workload.h"
 #include "tests/sim/workload.h"
 
@@ -124,7 +125,8 @@ void draw_health(Declarations& all, Prng prng) {
 }
 
 // Draws a lease that is longer than any ring change. Some nodes get no fence device. Half of
-// the runs have the default policy, with which a quarter of the nodes arm no watchdog.
+// the runs have the default policy, with which a quarter of the nodes arm no watchdog. In half of
+// those, the others have `arm_watchdog: auto`, and keep their devices because they may never arm.
 void draw_watchdogs(SimOptions& sim, Prng& prng) {
   const Duration ring = std::chrono::ceil<Duration>(2 * sim.network.token) + Duration(200);
   sim.lease = shortest_lease(ring) + Duration(prng.between(0, 10000));
@@ -133,10 +135,14 @@ void draw_watchdogs(SimOptions& sim, Prng& prng) {
   const auto arms = [unfenced, by_choice = sim.arms_chosen_only](std::uint32_t number) {
     return !by_choice || (unfenced >> (2 * (number % 30)) & 3) != 0;
   };
-  sim.facts = [before = std::move(sim.facts), arms](std::uint32_t number, HostFacts& facts) {
+  const bool automatic = unfenced >> 62 == 3;
+  sim.facts = [before = std::move(sim.facts), arms, automatic](std::uint32_t number,
+                                                               HostFacts& facts) {
     if (before) before(number, facts);
-    facts.watchdog = {.has_device = true, .chosen = arms(number)};
+    facts.watchdog = {.has_device = true, .chosen = arms(number) && !automatic};
+    facts.watchdog.automatic = arms(number) && automatic;
   };
+  if (automatic) return;
   add_adjustment(sim, [unfenced, arms, nodes = sim.voters()](Declarations& all) {
     std::uint64_t left = unfenced;
     for (std::uint32_t number = 1; number <= nodes; ++number) {
@@ -467,7 +473,10 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteDraft& site) {
        if (site.sim.nodes > 2 && site.prng.chance(500)) draw_watchdogs(site.sim, site.prng);
      },
-     nullptr, [](SiteRun& site) { return site.cluster.options().lease.has_value(); }},
+     [](SiteRun& site) {  // with two sites, a later workload needs a settled cluster
+       return site.sites == nullptr ? start_actor<SwitchWorkload>(site) : nullptr;
+     },
+     [](SiteRun& site) { return site.cluster.options().lease.has_value(); }},
     {"heartbeats",
      [](SiteDraft& site) {
        if (site.prng.chance(site.sim.lease ? 650 : 400)) draw_storage(site.sim);
@@ -488,6 +497,8 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteRun& site) { return !site.cluster.env().needs.empty(); }},
     {"devices", [](SiteDraft& site) { draw_disks(site.sim, site.sim.seed ^ 0x766461); },
      start_actor<DiskWorkload>, had_device_changes},
+    {"NFS locks", [](SiteDraft& site) { draw_nfs(site.sim.nfs, site.sim.seed ^ 0x6e6673); },
+     nullptr, [](SiteRun& site) { return site.cluster.env().nfs.releases > 0; }},
     {"backups", draw_repositories, start_actor<BackupWorkload>, had_backups},
     {"two sites", draw_recovery, start_recovery, had_change_of_owner},
     {"operator role", nullptr, start_operator,

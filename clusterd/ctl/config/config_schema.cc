@@ -287,6 +287,9 @@ Json of(const T& value, const Format& format) {
 Json of_node_settings() {
   Json mapping = of_section(config::NodeSettings{});
   mapping["properties"]["virt_type"] = {{"enum", Json::array({"kvm", "qemu"})}, {"default", "kvm"}};
+  mapping["properties"]["arm_watchdog"] = {
+      {"anyOf", Json::array({of_boolean(), Json::object({{"const", "auto"}})})},
+      {"default", false}};
   for (const char* file : {"web_config", "alert_token_file", "web_proxy_secret_file"}) {
     mapping["properties"][file] = of_text(schema::formats::text(limits::kDetail));
   }

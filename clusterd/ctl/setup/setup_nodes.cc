@@ -306,7 +306,7 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
-  const auto arms = [](const Target& member) { return member.watchdog.arm == true; };
+  const auto arms = [](const Target& member) { return member.watchdog.arm > Arming::no; };
   if (voters.size() < 3 && std::ranges::any_of(voters, arms)) {
     plan.inform(notice::setup_watchdog_few_nodes());
   }

@@ -18,6 +18,7 @@
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/ssh.h"
+#include "clusterd/ctl/setup/setup_watchdog.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/satellites.h"
 #include "clusterd/notices/setup.h"
@@ -229,7 +230,7 @@ void read_inspection(Target& host, const std::string& output) {
     if (key == "key") host.key_digest = value;
     if (key == "watchdog" || key == "configured-watchdog") host.watchdog.device = value;
     if (key == "configured-watchdog") host.watchdog.configured = true;
-    if (key == "arm-watchdog") host.watchdog.arm = value == "true";
+    if (key == "arm-watchdog") host.watchdog.arm = arming_of(value);
     if (key == "watchdog-holder") host.watchdog.holder = sanitize_line(value);
     if (key == "firmware-keys") host.firmware_keys = std::strtoul(value.c_str(), nullptr, 10);
   }

@@ -2,6 +2,7 @@
 // then builds a plan whose steps are actions of the script etc/setup/setup-host.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <optional>
 #include <set>
@@ -16,6 +17,9 @@ namespace clusterd::ctl::setup {
 
 using corosync::CorosyncConf;
 using corosync::CorosyncNode;
+
+// The values of `arm_watchdog` in clusterd.yaml. `undecided` means that the key is missing.
+enum class Arming : std::uint8_t { undecided, no, automatic, yes };
 
 // A host as it was before the first change.
 struct Target {
@@ -33,7 +37,7 @@ struct Target {
   struct Watchdog {
     std::string device;       // the configured one, or else a free hardware watchdog; or empty
     bool configured = false;  // clusterd.yaml names the device
-    std::optional<bool> arm;  // `arm_watchdog` in clusterd.yaml
+    Arming arm = Arming::undecided;
     std::optional<std::string> holder;  // set if one is in use; empty if the program is unknown
   };
   Watchdog watchdog;

@@ -1,6 +1,7 @@
 #include "clusterd/ctl/setup/setup_watchdog.h"
 
 #include <algorithm>
+#include <map>
 
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/setup.h"
@@ -22,11 +23,13 @@ Arming ask_about_arming(const Options& options) {
   return ask_to_confirm(options, question) ? Arming::yes : Arming::no;
 }
 
-void add_watchdog_steps(Plan& plan, const Target& host, std::optional<bool> arm) {
+void add_watchdog_steps(Plan& plan, const Target& host, Arming arm) {
   const bool is_in_effect = host.watchdog.configured && !host.features.contains("unread-settings");
   if (is_in_effect && arm == host.watchdog.arm) return;
   std::vector<std::string> action{"configure_watchdog", host.watchdog.device};
-  if (arm) action.emplace_back(*arm ? "true" : "false");
+  if (arm == Arming::automatic) action.emplace_back("auto");
+  if (arm == Arming::yes) action.emplace_back("true");
+  if (arm == Arming::no) action.emplace_back("false");
   plan.add(notice::setup_step_watchdog(host.node.name, host.watchdog.device), host, action);
   // Only one daemon at a time may be away.
   if (!host.features.contains("daemon") || !host.features.contains("state")) return;
@@ -41,13 +44,19 @@ bool has_second_link(const CorosyncConf& conf) {
 
 }  // namespace
 
+Arming arming_of(const std::string& word) {
+  if (word == "auto") return Arming::automatic;
+  return word == "true" || word == "yes" ? Arming::yes : Arming::no;
+}
+
 Arming default_arming(const Targets& hosts, const CorosyncConf& conf) {
-  for (const bool arm : {true, false}) {
+  for (const Arming arm : {Arming::yes, Arming::automatic, Arming::no}) {
     if (std::ranges::any_of(hosts, [&](const Target& host) { return host.watchdog.arm == arm; })) {
-      return arm ? Arming::yes : Arming::no;
+      return arm;
     }
   }
-  return has_second_link(conf) ? Arming::yes : Arming::undecided;
+  // With one network, the storage probably shares its switch, which a heartbeat does not reveal.
+  return has_second_link(conf) ? Arming::automatic : Arming::undecided;
 }
 
 void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
@@ -64,30 +73,33 @@ void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
   if (equipped.empty()) return;
   const bool has_enough_nodes = conf.voters().size() >= 3;  // R20
   Arming arming = default_arming(equipped, conf);
-  if (!choice.empty()) arming = choice == "yes" ? Arming::yes : Arming::no;
+  if (!choice.empty()) arming = arming_of(choice);
   if (arming == Arming::undecided && has_enough_nodes) arming = ask_about_arming(options);
-  std::vector<std::string> chosen;
-  std::vector<std::string> declined;
+  std::map<Arming, std::vector<std::string>> names;
   for (const Target& host : equipped) {
-    std::optional<bool> arm = host.watchdog.arm;
-    if (arming != Arming::undecided && (!arm || !choice.empty())) arm = arming == Arming::yes;
+    const bool keeps = host.watchdog.arm != Arming::undecided && choice.empty();
+    const Arming arm = keeps ? host.watchdog.arm : arming;
     add_watchdog_steps(plan, host, arm);
-    if (arm) (*arm ? chosen : declined).push_back(host.node.name);
+    names[arm].push_back(host.node.name);
   }
   if (!has_enough_nodes) return plan.inform(notice::setup_watchdog_few_nodes());
   if (arming == Arming::undecided) {
     plan.inform(notice::setup_watchdog_undecided(notice::setup_watchdog_risk()));
   }
-  if (!chosen.empty()) plan.inform(notice::setup_watchdog_chosen(chosen));
-  if (!chosen.empty() && !has_second_link(conf)) plan.inform(notice::setup_watchdog_risk());
-  if (!declined.empty()) plan.inform(notice::setup_watchdog_declined(declined));
+  for (const auto& [arm, nodes] : names) {
+    if (arm == Arming::yes) plan.inform(notice::setup_watchdog_chosen(nodes));
+    if (arm == Arming::automatic) plan.inform(notice::setup_watchdog_automatic(nodes));
+    if (arm == Arming::no) plan.inform(notice::setup_watchdog_declined(nodes));
+  }
+  const bool arms = names.contains(Arming::yes) || names.contains(Arming::automatic);
+  if (arms && !has_second_link(conf)) plan.inform(notice::setup_watchdog_risk());
 }
 
 Argument watchdog_option(std::string* choice) {
   return {.name = "--watchdog",
           .target = choice,
-          .help = "Whether all nodes arm their watchdogs (default: yes with two links, else ask)",
-          .choices = {"yes", "no"}};
+          .help = "Whether all nodes arm their watchdogs (default: auto with two links, else ask)",
+          .choices = {"yes", "no", "auto"}};
 }
 
 }  // namespace clusterd::ctl::setup

@@ -2,7 +2,6 @@
 // cluster arms it by default (docs/design/watchdogs.md#arming-by-default).
 #pragma once
 
-#include <cstdint>
 #include <string>
 
 #include "clusterd/ctl/core/command.h"
@@ -10,10 +9,11 @@
 
 namespace clusterd::ctl::setup {
 
-enum class Arming : std::uint8_t { yes, no, undecided };
+// Returns the meaning of a value of --watchdog or of `arm_watchdog`. Cannot fail.
+[[nodiscard]] Arming arming_of(const std::string& word);
 
-// Returns the choice for those of `hosts` that have none yet: that of the others, or else `yes` if
-// every voter of `conf` has two links. Cannot fail.
+// Returns the choice for those of `hosts` that have none yet: that of the others, or else
+// `automatic` if every voter of `conf` has two links. Cannot fail.
 [[nodiscard]] Arming default_arming(const Targets& hosts, const CorosyncConf& conf);
 
 // Adds the steps that configure the watchdogs of `hosts`, and notes on those that stay off. A step

@@ -45,12 +45,14 @@
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/watchdog.h"
 #include "clusterd/os/helper/users.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/drbd/host_check.h"
+#include "resource-agents/nfs/findings.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::ctl {
@@ -332,6 +334,19 @@ void examine_node(const NodeReport& node, bool has_mirrors, Checks& checks) {
   }
 }
 
+// Asks for a decision about the default watchdogs that are off, where nothing takes their place.
+void examine_waiting_watchdogs(const StatusReport& status, Checks& checks) {
+  std::vector<std::string> names;
+  for (const NodeReport& node : status.nodes) {
+    if (!node.watchdog || node.watchdog->problem != notice::watchdog_awaits_second_path) continue;
+    const bool needs_operator =
+        status.reserve && std::ranges::count(status.reserve->power_loss, node.name) != 0;
+    if (needs_operator || !node.fenceable) names.push_back(node.name);
+  }
+  if (names.empty()) return;
+  checks.add("fencing", CheckResult::warning, notice::doctor_watchdog_awaits_path(names));
+}
+
 // A VM for which no other node is ready also raises an alarm, which counts as a problem.
 void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Notice>& outdated,
                        Checks& checks) {
@@ -402,6 +417,9 @@ void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms
   for (const host::LockFinding& finding :
        host::evaluate_disk_locks(host::read_disk_locks(), config)) {
     checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
+  }
+  for (const auto& [is_warning, finding] : nfs::examine_locks(config)) {
+    checks.add("disks", is_warning ? CheckResult::warning : CheckResult::ok, finding);
   }
 }
 
@@ -638,6 +656,7 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
     checks.add("fencing", CheckResult::warning,
                notice::doctor_power_loss(status.reserve->power_loss));
   }
+  examine_waiting_watchdogs(status, checks);
   if (!status.blocked_by && status.alarms.empty()) {
     checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());
   }

@@ -5,6 +5,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -19,6 +20,7 @@
 #include "clusterd/engine/whatif/retention_changes.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/review.h"
+#include "clusterd/notices/watchdog.h"
 
 namespace clusterd {
 namespace {
@@ -166,13 +168,25 @@ void add_migrations(const ClusterState& state, const VmPlan& plan, ClusterTime n
   result.violations = std::move(ahead.violations);
 }
 
+// Returns whether the node may arm, as far as the paths of its lease are concerned. A shared file
+// system gets its heartbeat only with the first VM, which a node with mirrors need not have.
+bool expects_lease_paths(const ClusterState& state, NodeId id) {
+  if (!needs_second_path(state, id) || !heartbeat_storages(state, id).empty()) return true;
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  return state.config.cluster.automatic_heartbeats && declaration != nullptr &&
+         !declaration->mirroring;
+}
+
 // A watchdog that the change arms counts as working, unless its node has reported a problem.
 void assume_watchdog_follows(ClusterState& state, NodeId id) {
   NodeState& node = state.nodes.at(id);
-  if (!needs_watchdog(state, id)) {
+  if (!needs_watchdog(state, id) || !expects_lease_paths(state, id)) {
     if (node.watchdog) node.watchdog->armed = false;
   } else if (node.facts.watchdog.has_device && state.view.votes.size() >= 3) {
     if (!node.watchdog) node.watchdog.emplace();
+    const bool is_waived = node.watchdog->problem == notice::watchdog_awaits_second_path &&
+                           !needs_second_path(state, id);
+    if (is_waived) node.watchdog->problem.reset();
     if (node.watchdog->armed || node.watchdog->problem) return;
     node.watchdog->boot = node.boot;
     node.watchdog->armed = true;
@@ -193,16 +207,26 @@ void warn_about_watchdogs(const ClusterState& before, const ClusterState& after,
     findings.push_back({"cluster.on_quorum_loss", type(names), Severity::warning});
   };
   warn(notice::review_watchdog_single_link, [&](NodeId id, const WatchdogFacts& facts) {
-    return facts.has_device && facts.single_link && needs_watchdog(after, id) &&
-           !needs_watchdog(before, id);
+    const auto arms_anyway = [id](const ClusterState& state) {
+      return needs_watchdog(state, id) && !needs_second_path(state, id);
+    };
+    return facts.has_device && facts.single_link && arms_anyway(after) && !arms_anyway(before);
   });
   warn(notice::review_watchdog_disarmed, [&](NodeId id, const WatchdogFacts& facts) {
     return facts.has_device && self_fences(before, id) && !self_fences(after, id);
   });
   if (after.config.cluster.on_quorum_loss != OnQuorumLoss::automatic) return;
-  warn(notice::review_watchdog_unused, [&](NodeId id, const WatchdogFacts& facts) {
+  const auto is_missed = [&](NodeId id, const WatchdogFacts& facts) {
     return facts.has_device && !facts.chosen && after.view.votes.size() >= 3 &&
            std::ranges::count(reserve.power_loss, node_name(after, id)) != 0;
+  };
+  warn(notice::review_watchdog_unused, [&](NodeId id, const WatchdogFacts& facts) {
+    return !facts.automatic && is_missed(id, facts);
+  });
+  warn(notice::review_watchdog_awaits_path, [&](NodeId id, const WatchdogFacts& facts) {
+    const auto& status = after.nodes.at(id).watchdog;
+    const bool awaits = status && status->problem == notice::watchdog_awaits_second_path;
+    return facts.automatic && is_missed(id, facts) && (awaits || !expects_lease_paths(after, id));
   });
 }
 

@@ -11,6 +11,9 @@ from .system import write_file
 STARTUP_WAIT = "20s"
 HOST_RESERVED_MIB = 64
 MIGRATION = "{ transport: tcp }"  # the nodes of a lab have no certificates
+# For `settings`, where loop devices stand in for LUNs. No node can lose them, so they need no
+# heartbeat. write() adds this for its own guests, unless the test is about a lost storage.
+LOOP_DEVICES = "conditions: { on_storage_loss: alert }"
 
 
 def plan_guests(topology, workers, vms_per_node, migratable=False):
@@ -29,7 +32,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
           pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None,
-          quorum_node=None, bmcs=False, dedicated_ports=False):
+          quorum_node=None, bmcs=False, dedicated_ports=False, on_quorum_loss=None):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -42,6 +45,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     pdus           Whether each node has its PDU as a second fencing level.
     quorum_node    The node that has `role: quorum`, and nothing else.
     watchdog       The YAML of fencing.watchdog. Nodes then self-fence.
+    on_quorum_loss Replaces the value that follows from `watchdog`.
     bmcs           Whether the nodes have their fence devices in spite of a watchdog.
     dedicated_ports Whether the fence devices have `dedicated_port`.
     vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
@@ -62,6 +66,11 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     for _, guest in placed:
         guest.make_disk()
         write_file(os.path.join(directory, "domains", f"{guest.name}.xml"), guest.domain_xml())
+    needs_heartbeat = any(mark in guest.domain_xml() for _, guest in placed
+                          for mark in ("type='block'", "protocol='iscsi'"))
+    if needs_heartbeat and not storage and "storage_loss" not in settings:
+        settings = (settings.replace("conditions: {", LOOP_DEVICES.removesuffix(" }") + ",")
+                    if "conditions: {" in settings else f"{settings}\n  {LOOP_DEVICES}")
     path = os.path.join(directory, "lab.yaml")
     memory = {node.name: _memory(node, placed, backup) for node in topology.nodes}
     for name, count in (vm_capacity or {}).items():
@@ -70,13 +79,13 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
                      storage or {}, pdus, fence_options, min_healthy, migration_link,
-                     quorum_node, bmcs or not watchdog, dedicated_ports) + sections)
+                     quorum_node, bmcs or not watchdog, dedicated_ports, on_quorum_loss) + sections)
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
           keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy,
-          migration_link, quorum_node, bmcs, dedicated_ports):
+          migration_link, quorum_node, bmcs, dedicated_ports, on_quorum_loss):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -84,7 +93,7 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
         f"  migration: {migration}" if migration else "",
         f"  {settings}",
         f"  storage_heartbeats: {json.dumps(storage)}",
-        f"  on_quorum_loss: {'self_fence' if watchdog else 'freeze'}",
+        f"  on_quorum_loss: {on_quorum_loss or ('self_fence' if watchdog else 'freeze')}",
         "  fencing:",
         f"    startup_wait: {STARTUP_WAIT}",
         f"    after_fence: {after_fence}",

@@ -93,6 +93,7 @@ def check_watchdog_choices(scenario):
                         ([*names, "--yes"], "setup_watchdog_undecided"),
                         ([*names, "--watchdog", "yes"], "setup_watchdog_risk"),
                         ([*names, "--watchdog", "yes"], "setup_watchdog_chosen"),
+                        ([*names, "--watchdog", "auto"], "setup_watchdog_automatic"),
                         ([*links, "--watchdog", "no"], "setup_watchdog_declined"),
                         (links[:2], "setup_watchdog_few_nodes")):
         reply = planned(cluster, *setup, *words)
@@ -100,7 +101,7 @@ def check_watchdog_choices(scenario):
     list_watchdog(cluster.node("n2"), "Software Watchdog")
     list_watchdog(cluster.node("n3"), "iTCO_wdt", "active")
     found = planned(cluster, *setup, *links).final
-    expect(has(found, "setup_watchdog_chosen", nodes=["n1"])
+    expect(has(found, "setup_watchdog_automatic", nodes=["n1"])
            and has(found, "setup_watchdog_missing", node="n2")
            and has(found, "setup_watchdog_busy", node="n3"), f"only n1 would be armed: {found}")
     for name in ("n2", "n3"):

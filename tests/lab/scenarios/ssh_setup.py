@@ -41,7 +41,7 @@ def body(scenario):
         check_watchdog_choices(scenario)
         check_rejections(scenario, setup)
         before = cluster.qemu_pids()
-        interrupt(scenario, *setup, "--token", cluster.topology.token_ms)
+        interrupt(scenario, *setup, "--token", cluster.topology.token_ms, "--watchdog", "yes")
         keys = fingerprint(cluster)
         tutorial.follow(until="Check the cluster")
         expect(fingerprint(cluster) == keys, "the repeated setup has changed no file")

@@ -68,6 +68,18 @@ TEST_CASE("node settings: an absent or empty file gives the defaults") {
   CHECK(std::get<NodeSettings>(loaded).web_listen == "127.0.0.1:9466");
 }
 
+TEST_CASE("node settings: arm_watchdog is a boolean or auto") {
+  const auto arming = [](const std::string& text) {
+    return std::get<NodeSettings>(load_text(text)).arm_watchdog;
+  };
+  CHECK(arming("") == ArmWatchdog::no);
+  CHECK(arming("arm_watchdog: false\n") == ArmWatchdog::no);
+  CHECK(arming("arm_watchdog: Yes\n") == ArmWatchdog::yes);
+  CHECK(arming("arm_watchdog: auto\n") == ArmWatchdog::automatic);
+  CHECK(errors_of("arm_watchdog: maybe\n").size() == 1);
+  CHECK(errors_of("arm_watchdog: [auto]\n").size() == 1);
+}
+
 TEST_CASE("node settings: keys override the defaults") {
   const auto loaded = load_text("state_dir: /x\nboot_id_file: other\nnotify: /opt/notify\n");
   REQUIRE(std::holds_alternative<NodeSettings>(loaded));

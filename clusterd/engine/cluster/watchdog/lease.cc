@@ -91,7 +91,8 @@ bool self_fences(const ClusterState& state, NodeId node) {
   if (is_satellite(state, node)) return false;
   const OnQuorumLoss policy = state.config.cluster.on_quorum_loss;
   if (policy != OnQuorumLoss::automatic) return policy == OnQuorumLoss::self_fence;
-  return state.nodes.at(node).facts.watchdog.chosen && state.view.votes.contains(node) &&
+  const WatchdogFacts& facts = state.nodes.at(node).facts.watchdog;
+  return (facts.chosen || facts.automatic) && state.view.votes.contains(node) &&
          state.view.votes.size() >= 3;
 }
 
@@ -99,6 +100,11 @@ bool self_fences(const ClusterState& state) {
   return state.config.cluster.on_quorum_loss == OnQuorumLoss::self_fence ||
          std::ranges::any_of(state.nodes,
                              [&](const auto& node) { return self_fences(state, node.first); });
+}
+
+bool needs_second_path(const ClusterState& state, NodeId node) {
+  return state.config.cluster.on_quorum_loss == OnQuorumLoss::automatic &&
+         state.nodes.at(node).facts.watchdog.automatic;
 }
 
 bool may_be_armed(const NodeState& node) {

@@ -67,6 +67,9 @@ struct LeaseTracker {
 [[nodiscard]] bool self_fences(const ClusterState& state, NodeId node);
 // Returns whether that is true of any node. All nodes must then acknowledge pings.
 [[nodiscard]] bool self_fences(const ClusterState& state);
+// Returns whether a node that fences itself does so only by default, and therefore only while a
+// storage renews its lease too.
+[[nodiscard]] bool needs_second_path(const ClusterState& state, NodeId node);
 // Returns whether the node's last known boot has an armed watchdog and is not confirmed dead.
 [[nodiscard]] bool may_be_armed(const NodeState& node);
 // Returns the ping interval for the shortest lease in use, or nullopt if no node needs pings.

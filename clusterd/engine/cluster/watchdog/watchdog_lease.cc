@@ -3,12 +3,18 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/notices/watchdog.h"
 
 namespace clusterd {
 namespace {
+
+// How long a watchdog stays armed without its second path. That covers a restart of the renewer,
+// and the time to find out whether only this node has lost the storage.
+constexpr Duration kSecondPathGrace = kHeartbeatTimeout + 5 * kHeartbeatInterval;
 
 // Returns the number of voters in corosync.conf or in the configuration, whichever is larger.
 std::uint32_t cluster_size(const StepContext& context) {
@@ -96,6 +102,7 @@ void WatchdogLease::reconcile(StepContext& context, const FlatSet<NodeId>& to_fe
   lease_.advance_clock(context.now());
   send_ping(context);
   configure_renewer(context, to_fence);
+  watch_second_path(context);
   report_status(context);
   extend_lease(context);
   report_expired_watchdogs(context);
@@ -182,7 +189,28 @@ void WatchdogLease::stop_renewing(StepContext& context, std::size_t exit) {
   context.emit_at(exit, ConfigureRenewer(*request_));
 }
 
-std::optional<Notice> WatchdogLease::arming_blocker(const ClusterState& state) const {
+void WatchdogLease::watch_second_path(StepContext& context) {
+  if (renewer_.paths.storage) return single_path_since_.reset();
+  if (!single_path_since_) single_path_since_ = context.now();
+  const Instant due = *single_path_since_ + kSecondPathGrace;
+  if (is_open() && context.now() < due && context.synced() &&
+      needs_second_path(context.state(), context.self().node)) {
+    context.wake_at(due);
+  }
+}
+
+bool WatchdogLease::lacks_second_path(const StepContext& context) const {
+  const NodeId self = context.self().node;
+  if (!single_path_since_ || !needs_second_path(context.state(), self)) return false;
+  const WatchdogStatus* logged = logged_status(context);
+  if (logged == nullptr || !logged->armed) return true;
+  // The VMs of a node that alone has lost their storage hang, and may need the watchdog (R38).
+  return context.now() >= *single_path_since_ + kSecondPathGrace &&
+         storage_losses(context.state(), self).empty();
+}
+
+std::optional<Notice> WatchdogLease::arming_blocker(const StepContext& context) const {
+  const ClusterState& state = context.state();
   const WatchdogSettings& settings = state.config.cluster.watchdog;
   const WatchdogChanged& device = lease_.watchdog;
   if (!device.unsafe.empty() && !settings.allow_unsafe)
@@ -191,6 +219,7 @@ std::optional<Notice> WatchdogLease::arming_blocker(const ClusterState& state) c
   if (settings.lease < shortest_lease(device.ring)) {
     return notice::watchdog_lease_too_short(settings.lease, lease_formula(device.ring));
   }
+  if (lacks_second_path(context)) return notice::watchdog_awaits_second_path();
   return std::nullopt;
 }
 
@@ -205,7 +234,7 @@ WatchdogStatus WatchdogLease::status(const StepContext& context, bool needed) co
   const WatchdogChanged& device = lease_.watchdog;
   WatchdogStatus current;
   current.boot = context.self().boot;
-  if (needed) current.problem = lease_.wanted ? device_problem() : arming_blocker(context.state());
+  if (needed) current.problem = lease_.wanted ? device_problem() : arming_blocker(context);
   current.armed = lease_.wanted && !current.problem && device.open && !lease_.closing;
   // An open watchdog may still run on an earlier, longer lease.
   current.lease = device.open ? std::max(settings.lease, lease_.length) : settings.lease;
@@ -232,7 +261,7 @@ void WatchdogLease::report_status(StepContext& context) {
   // The last nodes disarm while a leaving member still completes their majority.
   const bool too_few = !has_staying_majority(state) && (!is_open() || has_leaving_member(state));
   const bool needed = needs_watchdog(state, context.self().node) && !context.stopping() && !too_few;
-  lease_.wanted = needed && !arming_blocker(state);
+  lease_.wanted = needed && !arming_blocker(context);
   const bool unused =
       !logged && !self_fences(state) && lease_.watchdog.last_reset.empty() && !is_open();
   const WatchdogStatus current = unused ? WatchdogStatus{} : status(context, needed);

@@ -36,7 +36,8 @@ class WatchdogLease {
   [[nodiscard]] bool is_open() const { return lease_.watchdog.open; }
   [[nodiscard]] bool is_expired(Instant now) const { return is_open() && lease_.until <= now; }
 
-  CLUSTERD_FIELDS(s.lease_, s.started_, s.port_reported_, s.request_, s.renewer_, s.reported_);
+  CLUSTERD_FIELDS(s.lease_, s.started_, s.port_reported_, s.request_, s.renewer_, s.reported_,
+                  s.single_path_since_);
 
  private:
   void send_ping(StepContext& context);
@@ -52,8 +53,12 @@ class WatchdogLease {
   [[nodiscard]] bool is_renewer_current() const {
     return request_ && request_->serial == renewer_.serial;
   }
+  void watch_second_path(StepContext& context);
+  // Returns whether the watchdog must be off, because a failure of the cluster network alone would
+  // reset this node, and nobody has chosen that.
+  [[nodiscard]] bool lacks_second_path(const StepContext& context) const;
   // Returns why the watchdog must not be armed even if it is needed.
-  [[nodiscard]] std::optional<Notice> arming_blocker(const ClusterState& state) const;
+  [[nodiscard]] std::optional<Notice> arming_blocker(const StepContext& context) const;
   [[nodiscard]] std::optional<Notice> device_problem() const;
   [[nodiscard]] WatchdogStatus status(const StepContext& context, bool needed) const;
 
@@ -63,6 +68,7 @@ class WatchdogLease {
   std::optional<ConfigureRenewer> request_;  // the latest one
   RenewerReported renewer_;                  // the latest one
   FlatSet<NodeId> reported_;  // WatchdogExpired was proposed for these nodes in this membership
+  std::optional<Instant> single_path_since_;  // unset while a storage renews the lease
 };
 
 }  // namespace clusterd

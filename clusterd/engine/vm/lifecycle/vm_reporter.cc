@@ -23,11 +23,13 @@ bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
          (!reason_counts || report.health_reason == logged.health_reason);
 }
 
-// The log omits the version of QEMU below feature level 3, and the margin below level 4.
+// The log omits the version of QEMU below feature level 3, and the margin and `arm_watchdog: auto`
+// below level 4.
 bool is_logged(const HostFacts& facts, const HostFacts& logged, std::uint32_t level) {
   if (level >= 4) return facts == logged;
   HostFacts known = facts;
   known.margin = logged.margin;
+  known.watchdog.automatic = logged.watchdog.automatic;
   if (level < 3) known.qemu_version = logged.qemu_version;
   return known == logged;
 }

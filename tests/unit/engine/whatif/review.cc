@@ -11,6 +11,7 @@
 #include "clusterd/notices/review.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/watchdog.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
@@ -206,6 +207,26 @@ TEST_CASE("review: it predicts the watchdogs, and warns about each risk") {
   next.on_quorum_loss = OnQuorumLoss::freeze;
   CHECK(gaps() == 3);
   CHECK(warns(notice::review_watchdog_disarmed));
+
+  // By default, a watchdog counts only if a storage can have a heartbeat.
+  for (auto& [id, node] : cluster.state().nodes) {
+    node.facts.watchdog = {.has_device = true, .automatic = true};
+  }
+  next = {};
+  CHECK(gaps() == 0);
+  CHECK_FALSE(warns(notice::review_watchdog_awaits_path));
+  next.automatic_heartbeats = false;
+  CHECK(gaps() == 3);
+  CHECK(warns(notice::review_watchdog_awaits_path));
+  next = {};
+  for (auto& [id, node] : cluster.state().nodes) {
+    node.watchdog.emplace().problem = notice::watchdog_awaits_second_path();
+  }
+  CHECK(gaps() == 3);
+  CHECK(warns(notice::review_watchdog_awaits_path));
+  CHECK_FALSE(warns(notice::review_watchdog_unused));
+  next.on_quorum_loss = OnQuorumLoss::self_fence;
+  CHECK(gaps() == 0);
 }
 
 }  // namespace review_test
