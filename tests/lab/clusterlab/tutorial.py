@@ -116,6 +116,7 @@ class Tutorial:
         self._place = None
         self.typed = []
         self.watchdogs = {}
+        self._setup_options = ""
         self._watcher = self._failover = None
         # Commands that the lab carries out in another way. Each function receives the host.
         self._stand_ins = {
@@ -131,6 +132,8 @@ class Tutorial:
         if watchdogs:
             self.watchdogs = {name: install_watchdog(node)
                               for name, node in self._cluster.nodes.items()}
+        if watchdogs and migratable:  # a block device has no automatic heartbeat
+            self._setup_options = " --watchdog yes"
         start_vm(self._cluster, migratable, **hardware)
         install(self._cluster.nodes.values(), self._packages)
 
@@ -197,6 +200,8 @@ class Tutorial:
         token = self._cluster.topology.token_ms
         if command.startswith("clusterctl cluster setup") and token != Topology.token_ms:
             command += f" --token {token}"
+        if command.startswith("clusterctl cluster setup"):
+            command += self._setup_options
         printed = node.shell(f"{self._for_lab(command)} 2>&1", 4 * DEADLINE)
         print(printed, end="", flush=True)
         return printed
@@ -310,5 +315,6 @@ class SiteTutorial(Tutorial):
             yield f"192.0.2.{number}", address
         yield "203.0.113.31", wan.addresses(recovery.topology)[0]
         yield "/srv/vms", hosts.SHARED
+        yield "/srv/site-journal", f"{hosts.SHARED}/journal"
         yield "br0", network.GUEST_BRIDGE
         yield "br-south", RECOVERY_BRIDGE
