@@ -45,8 +45,29 @@ CLUSTERD_NOTICE(config_heartbeat_path_in_use, (storage),
 CLUSTERD_NOTICE(config_heartbeat_missing, (vms),
                 "the block or network storage of {vms} has no heartbeat, so a node that loses it "
                 "needs an operator, as does a hung QEMU with a network disk. "
-                "Declare a heartbeat device of 1 MiB on that storage, and list "
-                "its name in `provides` and `requires`");
+                "Declare a device of 1 MiB on that storage: as the `heartbeat` of a storage that "
+                "lists the disks in `luns`, or in cluster.storage_heartbeats with its name in "
+                "`provides` and `requires`");
+CLUSTERD_NOTICE(config_luns_need_heartbeat, (storage),
+                "without a heartbeat, a node that loses {storage} keeps its hung VMs. Create "
+                "another LUN there that begins with 1 MiB of zeros, and set "
+                "storage.{storage}.heartbeat to its path");
+CLUSTERD_NOTICE(config_device_needs_heartbeat, (disk),
+                "without a heartbeat, a node that loses {disk} keeps this VM. List the device in "
+                "the `luns` of a storage whose `heartbeat` is another LUN there, which begins with "
+                "1 MiB of zeros. For a local device, name its node in placement.allow instead");
+CLUSTERD_NOTICE(config_network_disk_needs_heartbeat, (disk),
+                "without a heartbeat, a node that loses {disk} keeps this VM. Attach a device of "
+                "1 MiB on that storage to every node, declare it in cluster.storage_heartbeats, "
+                "and list its name in `provides` and `requires`");
+CLUSTERD_NOTICE(config_disk_needs_requires, (disk, storage),
+                "{disk} has heartbeats only if the VM lists {storage} in `requires`, or if their "
+                "device is declared as storage.{storage}.heartbeat");
+CLUSTERD_NOTICE(config_heartbeat_without_luns, (), "only a storage with `luns` has this key");
+CLUSTERD_NOTICE(config_heartbeat_declared_twice, (storage),
+                "cluster.storage_heartbeats also has a device for {storage}; remove it there");
+CLUSTERD_NOTICE(config_heartbeat_is_lun, (storage),
+                "the device is also in the `luns` of {storage}, and could become the disk of a VM");
 CLUSTERD_NOTICE(config_heartbeat_unobserved, (storage, nodes),
                 "heartbeats need at least two nodes, but {storage} is provided by {nodes:% node|% "
                 "nodes}");

@@ -6,7 +6,7 @@
 namespace clusterd::notice {
 
 CLUSTERD_NOTICE(qemu_hang_storage_unverified, (),
-                "it is not restarted because its network disk may be the cause, and no storage in "
-                "its `requires` has heartbeats");
+                "it is not restarted because its network disk may be the cause, and no heartbeat "
+                "shows that its storage works");
 
 }  // namespace clusterd::notice

@@ -14,6 +14,12 @@ CLUSTERD_NOTICE(storage_lost, (node, storage, error),
 CLUSTERD_NOTICE(storage_restored, (node, storage), "{node} can use {storage} again");
 CLUSTERD_NOTICE(heartbeat_write_failed, (node, storage, error),
                 "{node} cannot write heartbeats on {storage}: {error}");
+CLUSTERD_NOTICE(alarm_no_heartbeat, (vms),
+                "the block or network storage of {vms} has no heartbeat, so a node that loses it "
+                "keeps its hung VMs");
+CLUSTERD_NOTICE(limit_no_heartbeat, (),
+                "a node that loses a storage without a heartbeat keeps its hung VMs; declare a "
+                "heartbeat device on that storage");
 CLUSTERD_NOTICE(node_isolated_but_alive, (node, heartbeat),
                 "{node} is isolated but alive: {heartbeat}");
 CLUSTERD_NOTICE(fenced_node_writes_heartbeat, (node, heartbeat),

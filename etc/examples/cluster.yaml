@@ -5,7 +5,7 @@ cluster:
   reserve: { host_failures: 1, power_loss: true }
   admission: enforce
   on_quorum_loss: auto
-  on_daemon_death: alert
+  on_daemon_death: auto
   drain_on_shutdown: true
   overcommit: { memory: 1.0, vcpus: 4.0, degraded_memory: 1.0 }
   limits: { parallel_starts_per_node: 16, parallel_migrations_per_node: 2 }
@@ -109,6 +109,7 @@ storage:
   shared: { directory: /srv/vms } # the same shared directory on every node
   san:
     luns: { db1: /dev/san-a/db1 } # existing block devices
+    heartbeat: /dev/san-a/heartbeat # another one, which begins with 1 MiB of zeros
 
 repositories: # create each one once, with `clusterctl backup init NAME`
   vault:

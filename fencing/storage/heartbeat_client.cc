@@ -7,6 +7,7 @@
 #include <cstring>
 #include <utility>
 
+#include "fencing/storage/ceph_login.h"
 #include "fencing/storage/slots.h"
 #include "fencing/watchdog/boottime.h"
 
@@ -46,6 +47,7 @@ void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
   const Instant now = watchdog::boottime();
   HeartbeatRequest packet{kHeartbeatVersion, request.cluster, request.self, 0, {},
                           options_.port,     renewer_};
+  logins_.configure(request);
   std::erase_if(storages_, [&](const auto& known) {
     const auto wanted = request.storages.find(known.first);
     return wanted == request.storages.end() || wanted->second.path != known.second.path;
@@ -161,7 +163,8 @@ void HeartbeatClient::receive_result(const HeartbeatResult& result) {
   // Ignore a late result for storage that was removed or has a new path.
   if (storage == storages_.end() || storage->second.path != result.path) return;
   if (result.failure) {
-    storage->second.tracker.fail(*result.failure, result.problem);
+    const bool lacks_login = is_ceph_object(result.path) && !logins_.problem().empty();
+    storage->second.tracker.fail(*result.failure, lacks_login ? logins_.problem() : result.problem);
     return;
   }
   if (options_.on_poll) {
@@ -175,6 +178,10 @@ void HeartbeatClient::receive_result(const HeartbeatResult& result) {
 void HeartbeatClient::advance_clock() {
   timer_ = Loop::kNoTimer;
   for (auto& [name, storage] : storages_) post_if_changed(name, storage);
+  logins_.refresh(watchdog::boottime(), std::ranges::any_of(storages_, [](const auto& one) {
+                    const auto& posted = one.second.posted;
+                    return is_ceph_object(one.second.path) && posted && !posted->problem.empty();
+                  }));
   if (renewer_) supervise_renewer();
   if (storages_.empty() && !renewer_) return;
   timer_ = loop_.add_timer(kHeartbeatInterval, [this] { advance_clock(); });

@@ -9,6 +9,7 @@
 #include "clusterd/os/packet_socket.h"
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/sink.h"
+#include "fencing/storage/ceph_logins.h"
 #include "fencing/storage/heartbeat_protocol.h"
 
 namespace clusterd::storage {
@@ -18,6 +19,7 @@ struct HeartbeatClientOptions {
   // Optional. Receives the duration of each successful poll.
   std::function<void(const std::string& storage, double seconds)> on_poll;
   std::uint16_t port = 0;  // the UDP port of the renewers; 0 disables their datagrams
+  ReadCephKey read_ceph_key{};  // needed only for the heartbeats in RBD pools
 };
 
 class HeartbeatClient final : public Heartbeat {
@@ -51,6 +53,7 @@ class HeartbeatClient final : public Heartbeat {
   Loop& loop_;
   Sink<HeartbeatEvent>& events_;
   const HeartbeatClientOptions options_;
+  CephLogins logins_{loop_, options_.socket, options_.read_ceph_key};
   PacketClient connection_;
   bool connected_ = false;  // also true while connecting
   std::optional<HeartbeatRequest> request_;

@@ -83,11 +83,14 @@ struct HeartbeatWriter::Connection {
 };
 
 struct HeartbeatWriter::Poller {
-  Poller(std::string storage_name, std::string storage_path)
-      : name(std::move(storage_name)), path(std::move(storage_path)) {}
+  Poller(std::string storage_name, std::string storage_path, std::string own_socket)
+      : name(std::move(storage_name)),
+        path(std::move(storage_path)),
+        socket(std::move(own_socket)) {}
 
   const std::string name;
   const std::string path;
+  const std::string socket;
   std::mutex mutex;
   std::condition_variable changed;
   HeartbeatRequest request;  // guarded by `mutex`, like `stopped`
@@ -100,10 +103,11 @@ Result<std::unique_ptr<HeartbeatWriter>> HeartbeatWriter::create(RenewerOptions 
   Descriptor listener(listening.value());
   // The socket must exist before the file is read: see HeartbeatClient::unreachable().
   const auto saved = read_saved_request(options.socket);
+  std::string socket = options.socket;
   auto renewer = RenewerService::start(std::move(options));
   if (!renewer) return renewer.error();
   std::unique_ptr<HeartbeatWriter> writer(
-      new HeartbeatWriter(std::move(listener), std::move(renewer).value()));
+      new HeartbeatWriter(std::move(socket), std::move(listener), std::move(renewer).value()));
   if (!saved) {
     std::fprintf(stderr, "%s\n", saved.error().message.c_str());
   } else if (saved.value()) {
@@ -113,8 +117,10 @@ Result<std::unique_ptr<HeartbeatWriter>> HeartbeatWriter::create(RenewerOptions 
   return writer;
 }
 
-HeartbeatWriter::HeartbeatWriter(Descriptor listener, std::shared_ptr<RenewerService> renewer)
-    : listener_(std::move(listener)),
+HeartbeatWriter::HeartbeatWriter(std::string socket, Descriptor listener,
+                                 std::shared_ptr<RenewerService> renewer)
+    : socket_(std::move(socket)),
+      listener_(std::move(listener)),
       connection_(std::make_shared<Connection>()),
       renewer_(std::move(renewer)) {}
 
@@ -176,7 +182,7 @@ void HeartbeatWriter::apply_request(const HeartbeatRequest& request) {
   for (const auto& [name, path] : request.paths) {
     std::shared_ptr<Poller>& poller = pollers_[name];
     const bool fresh = !poller;
-    if (fresh) poller = std::make_shared<Poller>(name, path);
+    if (fresh) poller = std::make_shared<Poller>(name, path, socket_);
     {
       const std::lock_guard lock(poller->mutex);
       poller->request = request;
@@ -192,7 +198,7 @@ void HeartbeatWriter::apply_request(const HeartbeatRequest& request) {
 void HeartbeatWriter::run_poller(const std::shared_ptr<Poller>& poller,
                                  const std::shared_ptr<Connection>& connection,
                                  RenewerService& renewer) {
-  SlotDevice device(poller->path);
+  SlotDevice device(poller->path, poller->socket);
   for (std::unique_lock lock(poller->mutex); !poller->stopped;) {
     const HeartbeatRequest request = poller->request;
     lock.unlock();

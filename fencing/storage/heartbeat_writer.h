@@ -35,13 +35,14 @@ class HeartbeatWriter {
   struct Connection;  // shared with the threads
   struct Poller;      // the state of one storage, shared with its thread
 
-  HeartbeatWriter(Descriptor listener, std::shared_ptr<RenewerService> renewer);
+  HeartbeatWriter(std::string socket, Descriptor listener, std::shared_ptr<RenewerService> renewer);
   void accept_client();
   void receive_request();
   void apply_request(const HeartbeatRequest& request);
   static void run_poller(const std::shared_ptr<Poller>& poller,
                          const std::shared_ptr<Connection>& connection, RenewerService& renewer);
 
+  const std::string socket_;
   Descriptor listener_;
   std::shared_ptr<Connection> connection_;
   std::shared_ptr<RenewerService> renewer_;

@@ -1,5 +1,5 @@
 // SlotDevice reads and writes heartbeats on a shared block device or file with direct I/O. Any call
-// may block indefinitely if the storage hangs.
+// may block indefinitely if the storage hangs. For a Ceph pool, it uses a CephObject instead.
 #pragma once
 
 #include <cstdint>
@@ -19,9 +19,12 @@ struct PollError {
   std::string problem;
 };
 
+class CephObject;
+
 class SlotDevice {
  public:
-  explicit SlotDevice(std::string path) : path_(std::move(path)) {}
+  // `socket` is that of clusterd-heartbeat, beside which the credentials for Ceph are.
+  explicit SlotDevice(std::string path, const std::string& socket = {});
 
   // Writes `ours` and returns the heartbeats of the node ids up to `highest`. Claims blank storage
   // for the cluster. Fails without writing if the storage contains other data, such as another
@@ -46,6 +49,7 @@ class SlotDevice {
   const std::string path_;
   Descriptor fd_;
   Buffer buffer_;
+  std::shared_ptr<CephObject> ceph_;  // replaces `fd_`
 };
 
 }  // namespace clusterd::storage

@@ -77,7 +77,6 @@ ResourceResult parse_open_result(const std::string& line, std::optional<std::uin
   return {CheckCause::undetermined, line.substr(kErrorPrefix.size())};
 }
 
-// Returns the key in Ceph's format, or an empty string if the disk has no libvirt secret.
 Result<std::string> RbdTool::key_of(libvirt::Session& session, const Need& disk) const {
   const std::string uuid = disk.detail(need_detail::kSecretUuid);
   const std::string usage = disk.detail(need_detail::kSecretUsage);

@@ -54,10 +54,10 @@ class RbdTool {
                                                      const Need& disk,
                                                      const std::vector<std::string>& more,
                                                      std::optional<Duration> timeout = {}) const;
-
- private:
+  // Returns the key in Ceph's format, or an empty string if the disk has no libvirt secret.
   [[nodiscard]] Result<std::string> key_of(libvirt::Session& session, const Need& disk) const;
 
+ private:
   std::string program_;
   std::string secrets_;
 };

@@ -128,6 +128,7 @@ std::optional<ControlReply> review_declaration(const Options& options, const New
   request.upsert.vms[vm.name] = stopped;
   request.upsert.domain_xml[stopped.domain.xml] = vm.xml;
   request.dry_run = true;
+  request.existed = true;
   const ControlReply reply = send_request(options, request);
   if (reply.code != ReplyCode::done) return reply;
   const Json review = Json::parse(reply.payload);
@@ -252,6 +253,7 @@ ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmD
   constexpr int kAttempts = 50;
   ApplyConfiguration request;
   request.from_point = hold;
+  request.existed = true;
   // This command has declared the VM itself.
   request.confirmed_removals = {"vms." + vm.name, "vms." + vm.name + ".state"};
   if (after == nullptr) {

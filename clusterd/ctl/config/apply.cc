@@ -247,6 +247,7 @@ class ConfigurationChange {
   // XML was generated, or the volumes have been created.
   std::optional<ApplyResult> attempt_once() {
     ApplyConfiguration request = given_;
+    request.existed = mode_.reuse_volumes && mode_.new_vm.empty();  // as in a rebuild
     const auto planned = VolumePlan::make(options_, request, mode_.reuse_volumes);
     if (const auto* failed = std::get_if<ControlReply>(&planned)) return ApplyResult{*failed};
     const auto& plan = std::get<VolumePlan>(planned);

@@ -32,6 +32,7 @@ std::vector<Finding> findings_of_first_apply(const Declarations& declared) {
   for (const auto& [name, node] : declared.nodes) state.nodes[NodeId(++id)].name = name;
   ChangeConfiguration change;
   change.upsert = declared;
+  change.existed = true;  // only the cluster knows what is new
   std::vector<Finding> findings = validate_change(state, change).findings;
   // The limits of a request have no position, and would only repeat a more precise error.
   if (first_error(findings) != nullptr) return findings;

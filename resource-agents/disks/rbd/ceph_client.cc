@@ -78,14 +78,10 @@ class Image {
   Image& operator=(const Image&) = delete;
 
   Status open(rados_t cluster, const std::string& spec) {
-    const std::size_t first = spec.find('/');
     const std::size_t last = spec.rfind('/');
-    if (first == spec.npos) return Error{"the image name " + spec + " has no pool"};
-    open_result_ = rados_ioctx_create(cluster, spec.substr(0, first).c_str(), &pool_);
+    if (last == spec.npos) return Error{"the image name " + spec + " has no pool"};
+    open_result_ = open_pool_of(cluster, spec, pool_);
     if (open_result_ < 0) return failure("open the pool of " + spec, open_result_);
-    if (last != first) {
-      rados_ioctx_set_namespace(pool_, spec.substr(first + 1, last - first - 1).c_str());
-    }
     const std::string name = spec.substr(last + 1);
     const std::size_t at = name.find('@');
     const char* const snapshot = at == name.npos ? nullptr : name.c_str() + at + 1;
@@ -201,6 +197,20 @@ Status remove_vm_snapshots(const Pool& pool, const std::string& name) {
 
 }  // namespace
 
+int open_pool_of(rados_t cluster, const std::string& spec, rados_ioctx_t& pool) {
+  const std::size_t first = spec.find('/');
+  const std::size_t last = spec.rfind('/');
+  const int result = rados_ioctx_create(cluster, spec.substr(0, first).c_str(), &pool);
+  if (result >= 0 && last != first) {
+    rados_ioctx_set_namespace(pool, spec.substr(first + 1, last - first - 1).c_str());
+  }
+  return result;
+}
+
+bool CephClient::was_rejected() const {
+  return is_denial(connect_result_);
+}
+
 CephClient::~CephClient() {
   if (cluster_ != nullptr) rados_shutdown(cluster_);
 }
@@ -225,7 +235,7 @@ Status CephClient::connect(const Credentials& credentials) {
     if (result < 0) return failure("set the Ceph option " + name, result);
   }
   result = rados_connect(cluster_);
-  rejected_ = is_denial(result);
+  connect_result_ = result;
   if (result < 0) return failure("connect to Ceph", result);
   return ok_status();
 }

@@ -37,6 +37,9 @@ struct PoolSpace {
   std::uint64_t free = 0;
 };
 
+// Opens the pool and the namespace of POOL/[NAMESPACE/]NAME. Returns 0 or a negative error number.
+[[nodiscard]] int open_pool_of(rados_t cluster, const std::string& spec, rados_ioctx_t& pool);
+
 class CephClient {
  public:
   CephClient() = default;
@@ -47,7 +50,10 @@ class CephClient {
   // Must succeed before any other call.
   [[nodiscard]] Status connect(const Credentials& credentials);
   // Returns whether connect() has failed because the monitors rejected the user or the key.
-  [[nodiscard]] bool was_rejected() const { return rejected_; }
+  [[nodiscard]] bool was_rejected() const;
+  // Returns the negative error number if the login of connect() has failed, and otherwise 0.
+  [[nodiscard]] int connect_result() const { return connect_result_; }
+  [[nodiscard]] rados_t cluster() const { return cluster_; }
   // Opens and closes an image, or its snapshot. Fails if Ceph gives no definite answer.
   [[nodiscard]] Result<OpenResult> try_open(const std::string& image);
   // Returns the space of each pool, by its id. Pools are missing until a Ceph manager has reported
@@ -79,7 +85,7 @@ class CephClient {
 
  private:
   rados_t cluster_ = nullptr;
-  bool rejected_ = false;
+  int connect_result_ = 0;
 };
 
 }  // namespace clusterd::rbd

@@ -1,7 +1,7 @@
 // clusterd-rbd: identifies the Ceph client of a QEMU, and removes its lock after that QEMU has
 // ended (protocol rule R34). It also checks that a node can open an image (R33), and serves the
-// jobs on volumes (V13). It is a separate program so that the daemon does not need Ceph's
-// libraries, and so that a call to a Ceph cluster that does not respond can be killed.
+// jobs on volumes (V13) and the heartbeats (R38). It is a separate program so that no daemon needs
+// Ceph's libraries, and so that a call to a Ceph cluster that does not respond can be killed.
 #include <iostream>
 #include <iterator>
 #include <sstream>
@@ -10,6 +10,7 @@
 
 #include "clusterd/base/version.h"
 #include "resource-agents/disks/rbd/ceph_client.h"
+#include "resource-agents/disks/rbd/heartbeat_object.h"
 
 namespace {
 
@@ -22,6 +23,7 @@ constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONF
        clusterd-rbd rename USER MONITORS CONFIG POOL NAME NEW-NAME
        clusterd-rbd clone USER MONITORS CONFIG POOL NAME SNAPSHOT NEW-POOL NEW-NAME BYTES
        clusterd-rbd remove USER MONITORS CONFIG POOL NAME
+       clusterd-rbd heartbeat USER MONITORS CONFIG POOL/[NAMESPACE/]OBJECT
 
 Reads the key of the Ceph user from the standard input. An empty key, USER, MONITORS or CONFIG
 selects Ceph's default. IMAGE is POOL/[NAMESPACE/]NAME[@SNAPSHOT], and CLIENT is
@@ -41,6 +43,10 @@ rename   Renames an image, and prints "renamed". Fails if the new name is taken.
 clone    Creates an image that shares the blocks of the snapshot, and prints "cloned".
 remove   Deletes an image with the snapshots of its VM, and prints "removed" even if it was missing.
          Prints "busy" instead if a client has it open.
+heartbeat
+         Serves requests on the socket with the descriptor 3: the line "read OFFSET SIZE", or the
+         line "write OFFSET SIZE" and the bytes. Replies with the line "ok" and the bytes that it
+         has read. After a failure, it replies "lost" or "unusable" and a message, and exits.
 )";
 
 Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {
@@ -120,6 +126,7 @@ bool is_valid_call(const std::string& action, std::size_t arguments) {
   if (action == "inspect" || action == "open") return arguments >= 1;
   if (action == "release" || action == "remove") return arguments == 2;
   if (action == "clone") return arguments == 6;
+  if (action == "heartbeat") return arguments == 1;
   return (action == "space" && arguments == 1) || (action == "rename" && arguments == 3);
 }
 
@@ -147,8 +154,10 @@ int main(int argc, char** argv) {
     return asked ? 0 : 2;
   }
   const std::string key(std::istreambuf_iterator<char>(std::cin), {});
+  const rbd::Credentials credentials{words[1], words[2], words[3], key};
+  if (words[0] == "heartbeat") return rbd::serve_heartbeats(credentials, words[4], 3) ? 0 : 1;
   rbd::CephClient ceph;
-  Status done = ceph.connect({words[1], words[2], words[3], key});
+  Status done = ceph.connect(credentials);
   if (words[0] == "open" && ceph.was_rejected()) {
     std::cout << "rejected" << std::endl;
     return 0;

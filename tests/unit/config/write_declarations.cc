@@ -186,6 +186,7 @@ class Loadable {
   }
   void rules(StoragePool& p) {
     p.directory = "/" + p.directory;
+    p.heartbeat = "/" + p.heartbeat;
     for (auto& [name, path] : p.luns) path = "/" + path;
   }
   void rules(DeclaredDisk& d) { d.image = "/" + d.image; }

@@ -8,13 +8,13 @@ namespace heartbeat_gap_test {
 
 using namespace clusterd;
 
-TEST_CASE("heartbeat gap: a VM on a LUN or on RBD needs a heartbeat device") {
+TEST_CASE("heartbeat gap: a VM on a LUN or on iSCSI needs a heartbeat device") {
   Configuration config;
   config.nodes["n1"];
   config.nodes["n2"];
   const Need disk =
       GENERATE(Need{NeedKind::writable_device, "/dev/disk/by-id/wwn-1"},
-               Need{NeedKind::network_disk, "rbd:vms/db", {{need_detail::kWritable, "yes"}}});
+               Need{NeedKind::network_disk, "iscsi:iqn/1", {{need_detail::kWritable, "yes"}}});
   config.vms["db"].domain.devices["disk/vda"].needs = {disk};
   config.cluster.storage_heartbeats["san"] = "/dev/san";
   REQUIRE(heartbeat_gap(config) == notice::config_heartbeat_missing);
@@ -26,6 +26,10 @@ TEST_CASE("heartbeat gap: a VM on a LUN or on RBD needs a heartbeat device") {
   }
   SECTION("unless it has only one node") {
     config.vms["db"].policy.placement.emplace().allow = {"n1"};
+  }
+  SECTION("unless it requires what only one node provides") {
+    config.nodes["n1"].provides = {"local"};
+    config.vms["db"].policy.requires_ = {"local"};
   }
   SECTION("unless the loss of a storage is only to be reported") {
     config.cluster.conditions.on_storage_loss = OnStorageLoss::alert;

@@ -171,7 +171,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
   std::visit(
       overloaded{
           [&](const InitCluster& request) { request_bootstrap(context, client, request, hellos); },
-          [&](const ApplyConfiguration& request) { enqueue(context, event, change_of(request)); },
+          [&](const ApplyConfiguration& request) {
+            enqueue(context, event, with_supported_defaults(context.state(), change_of(request)));
+          },
           [&](const VmCommand& request) { request_vms(context, event, request); },
           [&](const NodeCommand& request) { request_node(context, event, request); },
           [&](const TestFencing& request) { request_fence_test(context, client, request); },

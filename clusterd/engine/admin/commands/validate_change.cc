@@ -7,6 +7,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/commands/state_size.h"
+#include "clusterd/engine/cluster/heartbeats/missing_heartbeats.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/sites/plan_members.h"
@@ -249,6 +250,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_mirror_changes(state, result.next));
   append(check_fault_tolerance(state, result.next));
   append(check_volumes(state, change, result.next));
+  if (purpose == Purpose::apply) append(check_new_heartbeats(state, change, result.next));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);

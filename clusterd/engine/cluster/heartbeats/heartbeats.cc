@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
+#include "clusterd/model/config/block_heartbeats.h"
 #include "clusterd/notices/storage.h"
 
 namespace clusterd {
@@ -28,6 +29,9 @@ bool provides(const ClusterState& state, NodeId id, const std::string& storage) 
   if (const auto shared = state.shared_file_systems.find(storage);
       shared != state.shared_file_systems.end()) {
     return shared->second.nodes.contains(id);
+  }
+  if (const auto block = state.block_storages.find(storage); block != state.block_storages.end()) {
+    return block->second.nodes.contains(id);
   }
   const NodeDeclaration* declaration = node_declaration(state, id);
   return declaration != nullptr && declaration->provides.contains(storage);
@@ -64,12 +68,27 @@ bool has_lost(const NodeState& node, const WatchedPeer& peer, const std::string&
   return peer.presence == Presence::in_ring && status != nullptr && status->lost;
 }
 
+// Two storages may be the same pool with other monitors, so each has an object of its own.
+std::string ceph_object(const ClusterState& state, const std::string& storage, const Need& disk) {
+  return rbd_pool(disk) + "/" + std::string(kAutomaticHeartbeat) + state.cluster.str() + "-" +
+         std::to_string(digest_of(storage).value);
+}
+
 }  // namespace
 
 std::map<std::string, std::string> heartbeat_storages(const ClusterState& state, NodeId node) {
   std::map<std::string, std::string> paths;
   for (const auto& [name, path] : state.config.cluster.storage_heartbeats) {
     if (provides(state, node, name)) paths[name] = path;
+  }
+  for (const auto& [name, block] : state.block_storages) {
+    if (!block.nodes.contains(node)) continue;
+    if (block.rbd) {
+      paths[name] = ceph_object(state, name, *block.rbd);
+    } else if (const auto luns = state.config.storage.find(name);
+               luns != state.config.storage.end() && !luns->second.heartbeat.empty()) {
+      paths[name] = luns->second.heartbeat;
+    }
   }
   if (!state.config.cluster.automatic_heartbeats) return paths;
   for (const auto& [name, shared] : state.shared_file_systems) {
@@ -84,6 +103,9 @@ ConfigureHeartbeat heartbeat_configuration(const ClusterState& state, const Node
   for (const auto& [name, path] : heartbeat_storages(state, self.node)) {
     WatchedStorage& storage = request.storages[name];
     storage.path = path;
+    if (const auto block = state.block_storages.find(name); block != state.block_storages.end()) {
+      storage.rbd = block->second.rbd;
+    }
     const FlatSet<NodeId> watchers = observers(state, name);
     for (const auto& [id, node] : state.nodes) {
       if (id == self.node || !provides(state, id, name)) continue;
@@ -93,6 +115,13 @@ ConfigureHeartbeat heartbeat_configuration(const ClusterState& state, const Node
     }
   }
   return request;
+}
+
+bool has_unusable_heartbeat(const ClusterState& state, const std::string& storage) {
+  return std::ranges::any_of(state.nodes, [&](const auto& node) {
+    const StorageStatus* status = status_of(node.second, storage);
+    return status != nullptr && !status->lost && !status->problem.empty();
+  });
 }
 
 bool is_current(const ClusterState& state, NodeId node, const WatchedPeer& seen) {

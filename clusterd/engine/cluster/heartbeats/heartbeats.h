@@ -14,14 +14,18 @@
 namespace clusterd {
 
 // Returns the path of the heartbeats on each storage that the node provides, by the name of the
-// storage. These are the declared `storage_heartbeats` and, with `automatic_heartbeats`, the shared
-// file systems. No other function combines the two.
+// storage. These are the declared `storage_heartbeats`, the block storages and, with
+// `automatic_heartbeats`, the shared file systems. No other function combines them. The path for an
+// RBD pool is POOL/[NAMESPACE/]OBJECT.
 [[nodiscard]] std::map<std::string, std::string> heartbeat_storages(const ClusterState& state,
                                                                     NodeId node);
 
 // Returns the storages that `self` provides and that have heartbeats, with the peers to watch.
 [[nodiscard]] ConfigureHeartbeat heartbeat_configuration(const ClusterState& state,
                                                          const NodeBoot& self);
+
+// Returns whether a node cannot write its heartbeat, although it has not lost the storage.
+[[nodiscard]] bool has_unusable_heartbeat(const ClusterState& state, const std::string& storage);
 
 // Returns whether `seen` matches the node's current boot and presence. An observation from before
 // the node rejoined or was confirmed dead does not.

@@ -3,8 +3,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/cluster/heartbeats/hung_copies.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
+#include "clusterd/model/config/block_heartbeats.h"
 
 namespace clusterd {
 namespace {
@@ -28,6 +31,7 @@ bool has_written_since(const ClusterState& state, NodeId writer, NodeId node,
 }  // namespace
 
 bool uses_storage(const ClusterState& state, const VmState& vm, const std::string& storage) {
+  if (vm.definition.disks.contains(storage)) return true;  // a mirror (hung_copies.h)
   if (is_automatic_storage(storage)) {
     return std::ranges::any_of(vm.readiness.storage.disks, [&](const auto& disk) {
       return disk.second.mount_point() == storage;
@@ -35,6 +39,13 @@ bool uses_storage(const ClusterState& state, const VmState& vm, const std::strin
   }
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return false;
+  if (state.block_storages.contains(storage)) {
+    for (const auto& [key, device] : effective_domain(vm, *declaration).devices) {
+      for (const Need& disk : device.needs) {
+        if (is_in_storage(state.config, disk, storage)) return true;
+      }
+    }
+  }
   const auto* required = effective_value(state.config, *declaration, &VmPolicy::requires_);
   return required != nullptr && required->contains(storage);
 }
@@ -43,11 +54,11 @@ const std::string* lost_storage(const ClusterState& state, const VmState& vm, No
   for (const auto& [name, status] : state.nodes.at(node).storages) {
     if (status.lost && uses_storage(state, vm, name)) return &name;
   }
-  return nullptr;
+  return hung_mirror_disk(state, vm, node);
 }
 
 std::vector<StorageLoss> storage_losses(const ClusterState& state, NodeId node) {
-  std::vector<StorageLoss> losses;
+  std::vector<StorageLoss> losses = hung_copy_losses(state, node);
   for (const auto& [name, status] : state.nodes.at(node).storages) {
     if (!status.lost) continue;
     StorageLoss loss{name, {}, {}};

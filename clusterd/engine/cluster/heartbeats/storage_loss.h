@@ -9,7 +9,7 @@
 
 namespace clusterd {
 
-// Returns whether the VM requires this storage with heartbeats, or has last run on a disk in it.
+// Returns whether the VM requires this storage with heartbeats, or has a disk in it.
 [[nodiscard]] bool uses_storage(const ClusterState& state, const VmState& vm,
                                 const std::string& storage);
 
@@ -29,7 +29,7 @@ struct StorageLoss {
 inline constexpr Duration kFenceExitMargin{5000};
 
 // Returns the losses of the node, the one that is due first at the front. Does not depend on
-// `on_storage_loss`. Takes O(storages) for a node that has lost none.
+// `on_storage_loss`. Takes O(storages + mirrors) for a node that has lost none.
 [[nodiscard]] std::vector<StorageLoss> storage_losses(const ClusterState& state, NodeId node);
 
 // Returns from when the node is evacuated, or nullopt if it has no loss or the policy is `alert`.

@@ -1,7 +1,9 @@
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
 
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/cluster/heartbeats/missing_heartbeats.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/storage.h"
 
@@ -25,6 +27,9 @@ std::vector<NodeReport::Storage> report_storages(const ClusterState& state, Node
 }
 
 void report_storage_alarms(const ClusterState& state, StatusReport& report) {
+  if (auto vms = vms_without_heartbeat(state); !vms.empty()) {
+    report.alarms.push_back(notice::alarm_no_heartbeat(abbreviated_list(std::move(vms))));
+  }
   for (const NodeReport& node : report.nodes) {
     if (synced_member(state, node.id) == nullptr) continue;
     for (const NodeReport::Storage& storage : node.storages) {

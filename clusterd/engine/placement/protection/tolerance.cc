@@ -2,9 +2,11 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/heartbeats/missing_heartbeats.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/notices/protection.h"
+#include "clusterd/notices/storage.h"
 
 namespace clusterd {
 namespace {
@@ -76,6 +78,8 @@ Notice describe_limit(const LimitReport& limit) {
       return notice::limit_fence_rate(limit.down, limit.node);
     case LimitCause::silent_satellites:
       return notice::limit_silent_satellites(limit.down, limit.node);
+    case LimitCause::no_heartbeat:
+      return notice::limit_no_heartbeat();
     case LimitCause::disarmed:
       return notice::limit_disarmed();
     case LimitCause::search_limit:
@@ -161,7 +165,11 @@ LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
 ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity, ClusterTime now,
                              bool quorate) {
   const FailureModel model(state, now, quorate);
-  const Tolerance tolerance = tolerance_of(model, capacity);
+  Tolerance tolerance = tolerance_of(model, capacity);
+  // A limit that also concerns a crash is more urgent.
+  if (tolerance.tolerated >= std::max(capacity.required, 1U) && may_miss_storage_loss(state)) {
+    tolerance = {0, false, {LimitCause::no_heartbeat}, {}};
+  }
   ReserveReport report;
   report.required = capacity.required;
   report.tolerated = tolerance.tolerated;

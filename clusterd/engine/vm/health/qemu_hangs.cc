@@ -8,6 +8,7 @@
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/model/config/block_heartbeats.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/qemu_hangs.h"
 
@@ -47,11 +48,19 @@ bool may_storage_hang_qemu(const ClusterState& state, const VmId& id, const Node
 bool has_unwatched_network_disk(const ClusterState& state, const VmId& id, NodeId node) {
   const VmState& vm = state.vms.at(id);
   for (const auto& [name, path] : heartbeat_storages(state, node)) {
-    if (!is_automatic_storage(name) && uses_storage(state, vm, name)) return false;
+    const bool is_declared = state.config.cluster.storage_heartbeats.contains(name);
+    if (is_declared && uses_storage(state, vm, name)) return false;
   }
-  const auto is_rbd = [](const auto& disk) { return disk.second.client.has_value(); };
-  const auto is_remote = [](const auto& need) {
-    return need.second.kind == NeedKind::network_disk;
+  const auto is_unwatched = [&](const Need& disk) {
+    const auto& reported = state.nodes.at(node).storages;
+    const auto pool = reported.find(rbd_storage(disk));
+    return pool == reported.end() || !pool->second.problem.empty();
+  };
+  const auto is_rbd = [&](const auto& disk) {
+    return disk.second.client && is_unwatched(disk.second.client->disk);
+  };
+  const auto is_remote = [&](const auto& need) {
+    return need.second.kind == NeedKind::network_disk && is_unwatched(need.second);
   };
   return std::ranges::any_of(current_disks(state, id), is_rbd) ||
          std::ranges::any_of(needs_of(state, vm), is_remote);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/vm/readiness/block_storages.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/readiness/shared_file_systems.h"
@@ -80,6 +81,7 @@ void follow_boots(ClusterState& state) {
     if (node.checks.boot == node.boot) continue;
     node.checks.boot = node.boot;
     for (auto& [mount, shared] : state.shared_file_systems) shared.nodes.erase(id);
+    for (auto& [name, block] : state.block_storages) block.nodes.erase(id);
     for (const auto& [vm_id, vm] : state.vms) {
       const VmReadiness& known = vm.readiness;
       if (!known.ready.contains(id) && !known.unready.contains(id) && !known.aliases.contains(id)) {
@@ -223,6 +225,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     if (!report.aliases.empty()) known.aliases.insert_or_assign(entry.sender, report.aliases);
     add_shared_file_systems(state, vm->second, entry.sender);
   }
+  add_block_storages(state, body, entry.sender);
   return std::nullopt;
 }
 
@@ -261,12 +264,14 @@ std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
 
 void follow_configuration(ClusterState& state, const Configuration& before) {
   prune_shared_file_systems(state);
+  prune_block_storages(state);
   Configuration same_vms = state.config;
   same_vms.version = before.version;
   same_vms.vms = before.vms;
   same_vms.domain_xml = before.domain_xml;
   if (same_vms != before) {
     for (auto& [id, vm] : state.vms.edit_all()) follow_needs(state, vm);
+    find_block_storages(state);
     return;
   }
   const auto follow = [&](const std::string&, const VmDeclaration* old, const VmDeclaration* now) {
@@ -282,9 +287,14 @@ void follow_configuration(ClusterState& state, const Configuration& before) {
 void expire_readiness(ClusterState& state, const Body& body) {
   if (may_admit_members(body)) {
     follow_boots(state);
+    // The nodes do not report their disks again when this view raises the feature level.
+    if (std::holds_alternative<InstallView>(body) && state.block_storages.empty()) {
+      find_block_storages(state);
+    }
   } else if (std::holds_alternative<ReportStorage>(body) ||
              std::holds_alternative<ReportReadiness>(body)) {
     move_unusable_heartbeats(state);
+    replace_unusable_credentials(state);
   } else if (const auto* change = std::get_if<ChangeConfiguration>(&body)) {
     // Their recorded devices are discarded, even if their declarations stay the same.
     for (const std::string& name : change->force_vms) {

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/resources.h"
@@ -18,14 +19,6 @@ bool is_current_disk(const ClusterState& state, const VmState& vm, Digest disk) 
   if (declaration == nullptr || !resources_of(state.config, *declaration).empty()) return false;
   return std::ranges::any_of(needs_of(state, vm), [&](const auto& need) {
     return needs_same_storage(need.second) && digest_of(need.second.name) == disk;
-  });
-}
-
-bool has_unusable_heartbeat(const ClusterState& state, const std::string& mount) {
-  return std::ranges::any_of(state.nodes, [&](const auto& node) {
-    const auto status = node.second.storages.find(mount);
-    return status != node.second.storages.end() && !status->second.lost &&
-           !status->second.problem.empty();
   });
 }
 

@@ -27,7 +27,7 @@ Slot slot(std::uint32_t node, std::uint64_t beat, const ClusterId& cluster = kCl
 
 // A file with 1 MiB of zeros. It is in the current directory, as /tmp may not support direct I/O.
 struct SharedFile {
-  std::string path = "clusterd-slots-XXXXXX";
+  std::string path = std::filesystem::absolute("clusterd-slots-XXXXXX");
 
   SharedFile() {
     const int fd = mkstemp(path.data());
@@ -54,7 +54,7 @@ struct SharedFile {
 
 // A directory with a marker file, in the current directory for the same reason.
 struct SharedDirectory {
-  std::string path = "clusterd-shared-XXXXXX";
+  std::string path = std::filesystem::absolute("clusterd-shared-XXXXXX");
   std::string heartbeats;
 
   SharedDirectory() {
@@ -178,10 +178,10 @@ TEST_CASE("slots: storage that is erased while in use is claimed again") {
 }
 
 TEST_CASE("slots: the file must exist and have room for every node") {
-  SlotDevice missing("clusterd-slots-missing");
+  SlotDevice missing(std::filesystem::absolute("clusterd-slots-missing"));
   const PollError error = failure(missing, slot(1, 7));
   CHECK(error.how == PollFailure::io_error);
-  CHECK(error.problem == "clusterd-slots-missing: No such file or directory");
+  CHECK(error.problem.ends_with("/clusterd-slots-missing: No such file or directory"));
   CHECK_FALSE(std::filesystem::exists("clusterd-slots-missing"));
   const SharedFile file;
   SlotDevice device(file.path);

@@ -1,0 +1,116 @@
+#include "clusterd/engine/cluster/heartbeats/missing_heartbeats.h"
+
+#include <algorithm>
+#include <set>
+
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
+#include "clusterd/engine/kernel/drill_schedule.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/model/config/heartbeat_gap.h"
+#include "clusterd/notices/config.h"
+
+namespace clusterd {
+namespace {
+
+// Returns the libvirt pools in which a VM has run from a block device.
+std::set<std::string> known_block_pools(const ClusterState& state) {
+  std::set<std::string> pools;
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [disk, identity] : vm.readiness.storage.disks) {
+      const bool is_device = identity.scheme == IdentityScheme::wwid ||
+                             identity.scheme == IdentityScheme::device_mapper;
+      const DomainFacts* domain = is_device ? effective_domain(state, vm) : nullptr;
+      if (domain == nullptr) continue;
+      for (const auto& [key, device] : domain->devices) {
+        for (const Need& need : device.needs) {
+          if (need.kind != NeedKind::pool_volume || digest_of(need.name) != disk) continue;
+          pools.insert(need.name.substr(0, need.name.find('/')));
+        }
+      }
+    }
+  }
+  return pools;
+}
+
+bool lacks_heartbeat_lun(const Configuration& config, const std::string& name) {
+  const auto pool = config.storage.find(name);
+  return pool != config.storage.end() && !pool->second.luns.empty() &&
+         pool->second.heartbeat.empty() && !config.cluster.storage_heartbeats.contains(name);
+}
+
+// Returns whether the VM runs outside the cluster, has this disk already, or lacks a heartbeat now.
+bool is_in_use(const ClusterState& state, const HeartbeatGaps& present, const VmId& id,
+               const Need& disk) {
+  const auto vm = state.vms.find(id);
+  const VmDeclaration* stored = vm == state.vms.end() ? nullptr : vm_declaration(state, vm->second);
+  if (stored == nullptr) {
+    return std::ranges::any_of(
+        state.nodes, [&](const auto& node) { return node.second.facts.undeclared.contains(id); });
+  }
+  const DomainFacts& domain = effective_domain(vm->second, *stored);
+  return present.find(*stored, domain) != nullptr ||
+         std::ranges::any_of(domain.devices,
+                             [&](const auto& one) { return one.second.needs.contains(disk); });
+}
+
+Notice missing_heartbeat(const Configuration& config, const Need& disk) {
+  for (const auto& [name, pool] : config.storage) {
+    if (!is_in_storage(config, disk, name)) continue;
+    return lacks_heartbeat_lun(config, name) ? notice::config_luns_need_heartbeat(name)
+                                             : notice::config_disk_needs_requires(disk.name, name);
+  }
+  return disk.kind == NeedKind::writable_device
+             ? notice::config_device_needs_heartbeat(disk.name)
+             : notice::config_network_disk_needs_heartbeat(disk.name);
+}
+
+}  // namespace
+
+std::vector<std::string_view> vms_without_heartbeat(const ClusterState& state) {
+  if (state.feature_level < 4 || !needs_heartbeats(state.config)) return {};
+  const HeartbeatGaps gaps(state.config, known_block_pools(state));
+  std::vector<std::string_view> names;
+  for (const auto& [id, vm] : state.vms) {
+    const VmDeclaration* declaration = vm_declaration(state, vm);
+    if (declaration == nullptr || is_canary(state, id)) continue;
+    if (gaps.find(*declaration, effective_domain(vm, *declaration)) == nullptr) continue;
+    names.push_back(vm.name);
+  }
+  return names;
+}
+
+bool may_miss_storage_loss(const ClusterState& state) {
+  if (state.feature_level < 4 || !needs_heartbeats(state.config)) return false;
+  for (const auto& [id, member] : state.view.members()) {
+    for (const auto& storage : state.nodes.at(id).storages) {
+      if (storage.second.lost || storage.second.problem.empty()) continue;
+      const auto is_user = [&](const auto& vm) {
+        return uses_storage(state, vm.second, storage.first);
+      };
+      if (std::ranges::any_of(state.vms.on(id), is_user)) return true;
+    }
+  }
+  return !vms_without_heartbeat(state).empty();
+}
+
+std::vector<Finding> check_new_heartbeats(const ClusterState& state,
+                                          const ChangeConfiguration& change,
+                                          const Configuration& next) {
+  if (state.feature_level < 4 || change.existed || !needs_heartbeats(next)) return {};
+  std::vector<Finding> findings;
+  for (const auto& [name, pool] : change.upsert.storage) {
+    if (!lacks_heartbeat_lun(next, name) || lacks_heartbeat_lun(state.config, name)) continue;
+    findings.push_back({"storage." + name, notice::config_luns_need_heartbeat(name)});
+  }
+  const HeartbeatGaps present(state.config);
+  const HeartbeatGaps gaps(next);
+  for (const auto& [name, vm] : change.upsert.vms) {
+    const Need* disk = gaps.find(vm, vm.domain);
+    const VmId& id = vm.domain.uuid;
+    if (disk == nullptr || is_canary(state, id) || is_in_use(state, present, id, *disk)) continue;
+    findings.push_back({"vms." + name, missing_heartbeat(next, *disk)});
+  }
+  return findings;
+}
+
+}  // namespace clusterd
