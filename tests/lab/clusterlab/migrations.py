@@ -7,6 +7,7 @@ the source therefore does not show how far a migration has come.
 import os
 import re
 
+from .declarations import LOOP_DEVICES
 from .scenario import expect
 from .view import status, vms, wait_online
 from .wait import wait_until
@@ -19,7 +20,8 @@ def limit_bandwidth(cluster, bandwidth):
     """Limits migrations to `bandwidth` MiB/s. A guest has about 80 MiB to copy."""
     path = os.path.join(cluster.topology.directory, "declarations", "slow.yaml")
     with open(path, "w", encoding="utf-8") as file:
-        file.write(f"cluster:\n  migration: {{ transport: tcp, bandwidth: {bandwidth} }}\n")
+        file.write(f"cluster:\n  migration: {{ transport: tcp, bandwidth: {bandwidth} }}\n"
+                   f"  {LOOP_DEVICES}\n")
     cluster.ctl("n2", "apply", "-f", path)
 
 

@@ -10,7 +10,7 @@ import os
 import uuid
 import xml.etree.ElementTree as ElementTree
 
-from . import backups, guests, view
+from . import backups, declarations, guests, view
 from .disk_changes import DOMAIN
 from .disk_versions import DiskVersions
 from .scenario import expect
@@ -45,6 +45,7 @@ class ProtectedVms(contextlib.ExitStack):
             repository.create()
         for site, section in ((sites.home, backups.section(repositories)), (sites.recovery, "")):
             site.initialize(workers=[], vm_capacity=dict.fromkeys(site.nodes, len(VMS)),
+                            settings=declarations.LOOP_DEVICES,
                             sections=f"{section}\n{sites.site_section(site)}", **self._cluster)
             view.wait_online(site)
         sites.pair()

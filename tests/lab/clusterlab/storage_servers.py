@@ -8,12 +8,13 @@ The servers are Debian's programs, and run on the switch. A partition between no
 them, and `Cluster.down` ends them with all other processes in the lab's namespaces.
 """
 
+import contextlib
 import json
 import os
 import uuid
 
 from . import network
-from .guests import disk_element
+from .guests import attach_loop, disk_element
 from .system import run, spawn_detached, write_file
 from .topology import QNETD_ADDRESS as ADDRESS
 from .view import vms
@@ -53,6 +54,15 @@ auth allow insecure global id reclaim = false
 
 def _disk(source):
     return disk_element(source, kind="network")
+
+
+def declared_luns(cluster, files):
+    """Returns a value for the section `storage`, with a loop device for each of {name: file}, and
+    one for the heartbeats."""
+    heartbeat = os.path.join(cluster.topology.directory, "heartbeat.lun")
+    write_file(heartbeat, "\0" * (1 << 20))
+    return {"luns": {name: attach_loop(path) for name, path in files.items()},
+            "heartbeat": attach_loop(heartbeat)}
 
 
 def wait_client_known(cluster, via, vm):
@@ -219,6 +229,7 @@ class Iscsi:
     """An iSCSI target, whose logical units are files."""
 
     def __init__(self, cluster):
+        self._cluster = cluster
         self._directory = os.path.join(cluster.topology.directory, "iscsi")
         os.makedirs(self._directory)
         self._environment = {**os.environ,
@@ -243,6 +254,27 @@ class Iscsi:
         return _disk(f"""<source protocol='iscsi' name='{TARGET}/{self._units}'>
         <host name='{ADDRESS}' port='3260'/>
       </source>""")
+
+    @contextlib.contextmanager
+    def attached(self, name):
+        """Creates a logical unit, and yields the path at which every node has it as a block device.
+
+        A lab cannot use the kernel's initiator. Each node thus runs QEMU's, and has a loop device
+        above its export. Both fail when the node loses power."""
+        self.add_image(name)
+        export, link = self.path(f"{name}.export"), f"/run/lun-{name}"
+        write_file(export, "")
+        with contextlib.ExitStack() as stack:
+            for node in self._cluster.nodes.values():
+                node.run(["qemu-storage-daemon", "--daemonize", "--blockdev",
+                          f"iscsi,node-name=lun,transport=tcp,portal={ADDRESS}:3260,"
+                          f"target={TARGET},lun={self._units},"
+                          f"initiator-name={TARGET}-{node.plan.name}", "--export",
+                          f"fuse,id=lun,node-name=lun,writable=on,mountpoint={export}"])
+                device = node.run(["losetup", "-f", "--show", "--direct-io=on", export]).stdout
+                stack.callback(run, ["losetup", "--detach", device.strip()])
+                node.run(["ln", "-s", device.strip(), link])
+            yield link
 
     def path(self, image):
         """Returns the file that contains an image."""

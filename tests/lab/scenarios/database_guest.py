@@ -69,7 +69,7 @@ class Steps:
         self.vault.create()
         for site, more in ((self.home, backups.section([self.vault])), (self.recovery, "")):
             site.initialize(workers=[], vm_capacity=dict.fromkeys(site.nodes, 10),
-                            migration=declarations.MIGRATION,
+                            migration=declarations.MIGRATION, settings=declarations.LOOP_DEVICES,
                             sections=self.sites.site_section(site) + more)
             view.wait_online(site)
         self.database.install(self.home.node("n1"))

@@ -14,10 +14,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import drills, generated_vms  # noqa: E402
-from clusterlab.guests import attach_loop  # noqa: E402
 from clusterlab.problems import ProblemWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.storage_servers import CEPH_PROGRAMS, Ceph  # noqa: E402
+from clusterlab.storage_servers import CEPH_PROGRAMS, Ceph, declared_luns  # noqa: E402
 
 MIB = 1 << 20
 STEPS = {*((step, node) for step in ("check", "migrate", "crash") for node in ("n1", "n2", "n3")),
@@ -48,9 +47,7 @@ def luns(scenario, lab):
         files[name].write_bytes(data)
     files["huge"].touch()
     os.truncate(files["huge"], 1 << 40)
-    generated_vms.require_applied(
-        lab.cluster, storage={"san": {"luns": {name: attach_loop(path)
-                                               for name, path in files.items()}}})
+    generated_vms.require_applied(lab.cluster, storage={"san": declared_luns(lab.cluster, files)})
     require_quiet_pass(scenario, lab, STEPS, "--storage", "san/free")
     expect(files["free"].read_bytes() == content["free"], "the LUN has only zeros again")
 

@@ -11,7 +11,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import firmware  # noqa: E402
+from clusterlab import declarations, firmware  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import wait_agents, wait_online, wait_vms  # noqa: E402
 
@@ -23,7 +23,7 @@ def body(scenario):
     n1.run(["virsh", "define", firmware.write_xml(cluster, guest)])
     n1.run(["virsh", "start", "win"])
     cluster.initialize(workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 4),
-                       migration="{ transport: tcp }")
+                       migration="{ transport: tcp }", settings=declarations.LOOP_DEVICES)
     wait_online(cluster)
     wait_agents(cluster, {"win": "n1"}, firmware.BOOT_DEADLINE)
     firmware.write(cluster, "win", "before")

@@ -9,7 +9,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import firmware, tpm  # noqa: E402
+from clusterlab import declarations, firmware, tpm  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import vms, wait_agents, wait_online, wait_vms  # noqa: E402
@@ -43,7 +43,7 @@ def body(scenario):
     guest = firmware.FirmwareGuest("win", 0, cluster.topology.shared_directory, block=True,
                                    nvram=NVRAM)
     cluster.initialize(workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 4),
-                       migration="{ transport: tcp }")
+                       migration="{ transport: tcp }", settings=declarations.LOOP_DEVICES)
     wait_online(cluster)
     scenario.step("an adopted VM writes and stops while its daemon is down")
     n1.run(["virsh", "create", firmware.write_xml(cluster, guest)])

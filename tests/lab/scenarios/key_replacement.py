@@ -28,7 +28,9 @@ LOCATION = f"{hosts.SHARED}/vault"
 ACTION = "/usr/share/clusterd/setup-host"
 IDLE = "prune_every: 0s, scan_every: 0s, check_every: 0s"
 DECLARATION = f"""
-cluster: {{ name: prod, conditions: {{ probe_bridges: [{network.GUEST_BRIDGE}] }} }}
+cluster:
+  name: prod
+  conditions: {{ probe_bridges: [{network.GUEST_BRIDGE}], on_storage_loss: alert }}
 repositories:
   vault: {{ location: {LOCATION}, secrets: {{ password: {PASSWORD} }}, {IDLE} }}
 vms:

@@ -1,20 +1,23 @@
 #!/usr/bin/python3
 # ctest: full
-"""A shared directory hangs on all hosts, and then on one (rule R38). No heartbeat is declared.
+"""A shared directory hangs on all hosts, and then on one (rule R38). It has no declared heartbeat.
 
 While it hangs everywhere, no host is fenced and no guest is restarted, although the hosts recover
 one by one. When it hangs on one host, that host is emptied and fenced, and its VM runs elsewhere.
 """
 
+import json
 import os
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.notices import has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.shared_mount import HangingMount  # noqa: E402
+from clusterlab.storage_servers import declared_luns  # noqa: E402
 from clusterlab.view import (  # noqa: E402
     events, initialize_and_wait, last_event, status, vms, wait_agents, wait_vms)
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
@@ -28,11 +31,14 @@ DEADLINE = 120.0
 def body(scenario):
     cluster = scenario.cluster
     pool = HangingMount(cluster)
+    lun = Guest("vm2", 1, cluster.topology.shared_directory).device
+    san = declared_luns(cluster, {}) | {"luns": {"vm2": lun}}
     with scenario.witness() as witness:
         initialize_and_wait(
             cluster, HOMES, workers=["n1"], backup="n3", vms_per_node=2,
             vm_capacity=dict.fromkeys(cluster.nodes, 4), migration="{ transport: tcp }",
             hardware=pool.disks(["vm1"]), health={"vm1": "{ guest_agent: {} }"},
+            sections=f"storage: {{ san: {json.dumps(san)} }}\n",
             settings=f"conditions: {{ storage_loss_timeout: {TIMEOUT:.0f}s }}")
         wait_until(lambda: lost_on(cluster, pool) == dict.fromkeys(cluster.nodes, False), DEADLINE,
                    "every node has a heartbeat in the directory")

@@ -22,8 +22,9 @@ from clusterlab.generated_vms import (  # noqa: E402
     write_sector_image,
 )
 from clusterlab.guest_exec import virsh_of  # noqa: E402
-from clusterlab.guests import MEMORY_MIB, Guest, attach_loop, make_image  # noqa: E402
+from clusterlab.guests import MEMORY_MIB, Guest, make_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.storage_servers import declared_luns  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5 admin"
@@ -142,7 +143,7 @@ class Cases:
         blank.write_bytes((mark.ljust(4096, b"\0") + data[4096:6 << 20]).ljust(len(data), b"\0"))
         used.write_bytes(data)
         require_applied(self.cluster, storage={
-            "san": {"luns": {path.stem: attach_loop(path) for path in (blank, used)}}})
+            "san": declared_luns(self.cluster, {"blank": blank, "used": used})})
 
         def vm_on(lun):
             return {"lun": stopped_vm(vda={"storage": "san", "volume": lun, "image": self.image})}

@@ -22,6 +22,7 @@ from clusterlab import (  # noqa: E402
 from clusterlab.generated_vms import DEADLINE, read_image, require_applied  # noqa: E402
 from clusterlab.guests import attach_loop, disk_element, make_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.storage_servers import declared_luns  # noqa: E402
 from clusterlab.snapshots import mark_of  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
@@ -233,7 +234,7 @@ class Cases:
         """a raw file and a LUN get no snapshot, but a LUN can receive a clone's disk"""
         lun = self.home / "blank.lun"
         lun.write_bytes(bytes(8 << 20))
-        require_applied(self.cluster, storage={"san": {"luns": {"one": attach_loop(lun)}}})
+        require_applied(self.cluster, storage={"san": declared_luns(self.cluster, {"one": lun})})
         self.declare("mixed", disks={"vda": {"storage": "shared", "image": self.image},
                                      "vdb": {"storage": "shared", "volume": "b.raw",
                                              "size": "4MiB"}})
