@@ -141,6 +141,7 @@ std::variant<ConfigVersion, ControlReply> VolumePlan::create(
     const Options& options, const ApplyConfiguration& request) const {
   ApplyConfiguration first{.base = stored_->version, .upsert = prerequisites(request.upsert)};
   first.confirmed_removals = request.confirmed_removals;
+  first.existed = true;  // the review has checked the heartbeats of the whole request
   const bool declares = first.upsert != Declarations{};
   if (declares) {
     const ControlReply reply = send_request(options, first);
