@@ -43,7 +43,7 @@ std::uint32_t count_held_vms(const ClusterState& state, const NodeBoot& host) {
   return static_cast<std::uint32_t>(std::max<std::size_t>(vms, holds_vms(state, host) ? 1 : 0));
 }
 
-Notice link_problem(const corosync::PathQuality& quality) {
+Notice link_problem(const corosync::PathResult& quality) {
   if (quality.lossy) return notice::link_loses_packets(std::uint32_t{quality.loss});
   if (quality.slow) return notice::link_delays_packets();
   if (quality.size_limit == 0U) return notice::link_drops_small_packets(corosync::kSmallestPacket);

@@ -13,12 +13,12 @@ constexpr Duration kLongStall{60000};
 constexpr int kCalmDivisor = 4;  // a ring that is disturbed for over a fifth of the time counts
 
 // Returns the loss in percent, as which a delay counts too.
-int weighted_loss(const PathQuality& quality) {
+int weighted_loss(const PathResult& quality) {
   constexpr int kSlowLoss = 25;
   return std::max<int>(quality.loss, quality.slow ? kSlowLoss : 0);
 }
 
-bool is_better(const PathQuality& a, const PathQuality& b) {
+bool is_better(const PathResult& a, const PathResult& b) {
   constexpr int kLossFactor = 4;  // well above the error of the measurement
   if (a.grade() != b.grade()) return a.grade() < b.grade();
   return (b.lossy || b.slow) && a.size_limit != 0U &&
@@ -92,8 +92,8 @@ void LinkTable::excuse_drops(std::uint8_t link) {
   }
 }
 
-std::map<LinkPath, PathQuality> LinkTable::measured() const {
-  std::map<LinkPath, PathQuality> results;
+std::map<LinkPath, PathResult> LinkTable::measured() const {
+  std::map<LinkPath, PathResult> results;
   for (const auto& [id, path] : paths_) {
     if (path.meter.responds()) results.emplace(id, path.meter.quality());
   }
@@ -169,7 +169,7 @@ void LinkTable::choose_links(const RingFacts& ring) {
   remedy_.replaced.clear();
   remedy_.mtu.reset();
   for (const auto& [id, path] : paths_) {
-    const PathQuality quality = path.meter.quality();
+    const PathResult quality = path.meter.quality();
     if (quality.grade() == PathGrade::sound) continue;
     for (auto other = paths_.lower_bound({id.node, 0});
          other != paths_.end() && other->first.node == id.node; ++other) {

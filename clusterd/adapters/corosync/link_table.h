@@ -40,7 +40,7 @@ class LinkTable {
   // See SplitResolver::splits().
   [[nodiscard]] const std::set<NodePair>& splits() const { return split_.splits(); }
   // Returns the results of the links that respond.
-  [[nodiscard]] std::map<LinkPath, PathQuality> measured() const;
+  [[nodiscard]] std::map<LinkPath, PathResult> measured() const;
   // Returns whether this node has no sound link to at least two of the nodes that respond, and to
   // more than half of them.
   [[nodiscard]] bool lacks_sound_links() const;

@@ -26,7 +26,7 @@ constexpr std::uint32_t kProbeSizes[] = {4000, 1500, 1400, 1280, 1000, 800, kSma
 
 }  // namespace
 
-PathGrade PathQuality::grade() const {
+PathGrade PathResult::grade() const {
   if (lossy || slow || size_limit == 0U) return PathGrade::unusable;
   return size_limit ? PathGrade::narrow : PathGrade::sound;
 }
@@ -136,15 +136,13 @@ bool PathMeter::is_steady() const {
          !quality().losing;
 }
 
-PathQuality PathMeter::quality() const {
+PathResult PathMeter::quality() const {
   PathQuality worst{std::max(own_.loss, theirs_.loss), own_.lossy || theirs_.lossy,
                     own_.losing || theirs_.losing, own_.size_limit};
-  worst.slow = own_.slow || theirs_.slow;
-  worst.delaying = own_.delaying;
   if (theirs_.size_limit) {
     worst.size_limit = std::min(*theirs_.size_limit, own_.size_limit.value_or(UINT32_MAX));
   }
-  return worst;
+  return {worst, own_.slow, own_.delaying};
 }
 
 }  // namespace clusterd::corosync

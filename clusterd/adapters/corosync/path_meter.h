@@ -30,14 +30,18 @@ struct PathQuality {
   bool losing = false;    // it has lost a packet just now
   // Set if packets of the interface's MTU are dropped: the largest size that arrives, or 0.
   std::optional<std::uint32_t> size_limit{};
-  // These two are not encoded here, because that would move the later members of a LinkProbe.
+
+  // Returns whether the link drops packets at this moment, and not only by its history.
+  [[nodiscard]] bool is_failing() const;
+  CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
+};
+
+// Adds the delay, which no probe reports, because both ends measure the same round trip.
+struct PathResult : PathQuality {
   bool slow = false;      // stays set until the link has not been delaying for 128 rounds
   bool delaying = false;  // it has delayed the latest 12 confirmations
 
   [[nodiscard]] PathGrade grade() const;
-  // Returns whether the link drops packets at this moment, and not only by its history.
-  [[nodiscard]] bool is_failing() const;
-  CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
 };
 
 // Maps each node that must stay out of the ring to a remaining node that it cannot reach.
@@ -75,7 +79,7 @@ struct LinkProbe {
   Reachability reachability{};
 
   CLUSTERD_FIELDS(s.from, s.to, s.link, s.session, s.round, s.size, s.echo_session, s.echo_round,
-                  s.echo_size, s.quality, s.reachability, s.quality.slow);
+                  s.echo_size, s.quality, s.reachability);
 };
 
 class PathMeter {
@@ -103,7 +107,7 @@ class PathMeter {
   // Returns whether no recent probe was lost or late, in either direction.
   [[nodiscard]] bool is_steady() const;
   // Returns the worse of both directions. While the link does not respond, the last result remains.
-  [[nodiscard]] PathQuality quality() const;
+  [[nodiscard]] PathResult quality() const;
 
  private:
   void count_gap(std::uint64_t lost);
@@ -116,7 +120,7 @@ class PathMeter {
   std::optional<std::uint64_t> responded_in_;  // the round
   std::uint64_t excused_until_ = 0;
   std::uint64_t delayed_in_ = 0;  // the latest round in which a confirmation was overdue
-  PathQuality own_;               // the loss of incoming packets, and the size of outgoing ones
+  PathResult own_;                // the loss of incoming packets, and the size of outgoing ones
   PathQuality theirs_;
 
   // What has arrived.

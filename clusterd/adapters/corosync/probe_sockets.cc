@@ -31,9 +31,7 @@ std::optional<LinkProbe> open_probe(std::string_view datagram, std::string_view 
   const auto body = open_datagram(datagram, key);
   if (!body) return std::nullopt;
   LinkProbe probe;
-  // An earlier version omits the last member, and a later one may append others.
-  const std::string extended = std::string(*body) + '\0';
-  Reader reader(extended);
+  Reader reader(*body);  // a later version may append members
   reader.read(probe);
   return reader.ok() ? std::optional(std::move(probe)) : std::nullopt;
 }

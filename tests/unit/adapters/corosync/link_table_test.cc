@@ -4,9 +4,7 @@
 #include <functional>
 
 #include "clusterd/adapters/corosync/probe_sockets.h"
-#include "clusterd/adapters/corosync/sealed_datagram.h"
 #include "clusterd/base/prng.h"
-#include "clusterd/base/serialize.h"
 #include "tests/support/catch.h"
 
 namespace clusterd::link_table_test {
@@ -591,16 +589,6 @@ TEST_CASE("links: a replayed probe is no evidence") {
   mesh.run(10);
   for (const LinkProbe& probe : recorded) mesh.node(1).receive(probe);
   CHECK(mesh.node(1).measured().empty());
-}
-
-TEST_CASE("links: the probe of an earlier version reports no delay") {
-  LinkProbe probe{.from = NodeId(1), .to = NodeId(2), .round = 7};
-  probe.quality.slow = true;
-  CHECK(open_probe(seal_probe(probe, "key"), "key").value().quality.slow);
-  std::string earlier = to_bytes(probe);
-  earlier.pop_back();
-  const LinkProbe opened = open_probe(seal_datagram(earlier, "key"), "key").value();
-  CHECK((opened.round == 7 && !opened.quality.slow));
 }
 
 TEST_CASE("links: a probe is accepted only unchanged and with the right key") {
