@@ -78,23 +78,16 @@ def with_clusterd(lab):
 
 
 def hand_over(lab):
-    lab.scenario.step("Pacemaker takes over the hosts")
     cluster = lab.cluster
-    lab.ctl("vm", "stop", VM)
+    lab.stop_clusterd()
     lab.records.forget(WRITER)
-    cluster.each_node(lambda name: cluster.node(name).shell(
-        "systemctl disable --now clusterd clusterd-watchdog clusterd-heartbeat;"
-        " rm /etc/libvirt/hooks/qemu.d/clusterd"))
     # The secondary goes down last, so that the primary does not wait for a permit.
     for node in sorted(cluster.nodes.values(), key=lambda one: not is_primary(one, mirrors.MINOR)):
         node.shell(f"drbdsetup down {lab.name}; systemctl start pacemaker")
     drbd.create_resource(cluster, RESOURCE, MINOR, mirrors.SIZE >> 20, FENCING)
     cluster.node("n1").shell(f"dd if={mirrors.IMAGE} of=/dev/drbd{MINOR} conv=fsync")
     lab.share(f"domains/{VM}.xml", sector_guest.domain_xml(f"/dev/drbd{MINOR}"))
-    pacemaker_lab.configure(cluster)
-    cluster.node("n1").shell("crm_attribute -t op_defaults -n timeout -v 600s;"
-                             " crm_attribute -t rsc_defaults -n resource-stickiness -v 100")
-    pacemaker_lab.fence(cluster)
+    pacemaker_lab.take_over(cluster)
     pacemaker_lab.add(cluster, "configuration", CONFIGURATION)
 
 

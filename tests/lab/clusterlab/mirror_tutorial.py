@@ -7,7 +7,7 @@ import functools
 import json
 import re
 
-from . import bios_guest, data_disk, document, mirrors, network
+from . import bios_guest, data_disk, document, lean_lab, mirrors, network
 from .outages import plug_cords, pull_cords
 from .scenario import expect
 from .tutorial import SET_SECRET, VM, example_addresses
@@ -21,7 +21,7 @@ rm /etc/corosync/corosync.conf /etc/corosync/authkey
 mkdir -p /etc/systemd/system/corosync.service.d
 printf '[Service]\\nRestrictRealtime=yes\\n' >/etc/systemd/system/corosync.service.d/lab.conf
 cp .ssh/authorized_keys .ssh/id_ed25519.pub
-{mirrors.LISTEN}
+{lean_lab.LISTEN}
 """
 # Setup does not search for a watchdog in a virtual machine, but arms one that is configured.
 ADD_WATCHDOG = """
@@ -39,7 +39,7 @@ REPLACEMENTS = {
     "/dev/sdb": data_disk.DEVICE,
     "--quorum-node": f"--token {mirrors.LAB['token_ms']} --quorum-node",
     "q1": "n3",
-    "name: prod": f"name: prod\n  timers: {json.dumps(mirrors.TIMERS)}\n"
+    "name: prod": f"name: prod\n  timers: {json.dumps(lean_lab.TIMERS)}\n"
                   "  fencing: { watchdog: { lease: 60s }, allow_unsafe_watchdog: true }",
     "lanplus: 1 }": "lanplus: 1, cipher: 3 }\n    timeout: 120s",
     "    mirroring:": "    host_reserved: { memory: 512MiB, vcpus: 0 }\n    mirroring:",

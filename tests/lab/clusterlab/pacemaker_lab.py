@@ -47,6 +47,14 @@ def configure(cluster):
         set_option(cluster, option, value)
 
 
+def take_over(cluster):
+    """Configures a new Pacemaker on emulated hosts, with fencing and without failback."""
+    configure(cluster)
+    cluster.node("n1").shell("crm_attribute -t op_defaults -n timeout -v 600s;"
+                             " crm_attribute -t rsc_defaults -n resource-stickiness -v 100")
+    fence(cluster)
+
+
 def wait_online(cluster):
     wait_until(lambda: online(cluster) == set(cluster.nodes), 120.0, "Pacemaker's nodes online",
                0.5)

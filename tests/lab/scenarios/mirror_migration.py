@@ -11,7 +11,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import drbd, drills, network  # noqa: E402
 from clusterlab.migrations import sends_memory  # noqa: E402
-from clusterlab.mirrors import DEADLINE, MIGRATION_LINK, MINOR, run_cases  # noqa: E402
+from clusterlab.lean_lab import MIGRATION_LINK  # noqa: E402
+from clusterlab.mirrors import DEADLINE, MINOR, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
 
