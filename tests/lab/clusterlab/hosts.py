@@ -291,7 +291,7 @@ class EmulatedHost(Host):
 
 
 class LeanHost(EmulatedHost):
-    """An emulated host without AppArmor and NFS, for tests with many boots. Its journal and the
+    """An emulated host without AppArmor and NFS services, for many boots. Its journal and the
     kernel's messages are in `init_log`, where they survive a power cut."""
 
     _kernel_arguments = (f"{KERNEL_ARGUMENTS} apparmor=0 audit=0 init_on_alloc=0"

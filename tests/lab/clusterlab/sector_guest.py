@@ -33,9 +33,9 @@ def write_image(path, source=SOURCE):
              "-o", path, compiled.name])
 
 
-def domain_xml(device):
-    """Returns the XML of vm1 with the block device `device` as its disk."""
-    return bare_guest.domain_xml(disk_element(device, kind="block") + PORTS)
+def domain_xml(path, kind="block"):
+    """Returns the XML of vm1, whose disk is the block device or, by `kind`, the file `path`."""
+    return bare_guest.domain_xml(disk_element(path, kind=kind) + PORTS)
 
 
 class SectorRecords(Records):

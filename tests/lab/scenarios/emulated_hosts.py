@@ -17,18 +17,17 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import apparmor, bare_guest, firmware, hosts, libvirt_tls, system  # noqa: E402
+from clusterlab import apparmor, bare_guest, firmware, hosts, libvirt_tls, nfs, system  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guests import disk_element  # noqa: E402
-from clusterlab.notices import select  # noqa: E402
+from clusterlab.nfs import DISK  # noqa: E402
+from clusterlab.notices import has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, last_event, vms, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
-from clusterlab.witness import LOCK_REFUSED  # noqa: E402
 
 DEADLINE = 600.0
-NFS_LEASE = 180  # seconds; long enough for a start to be attempted after the watchdog wait
-DISK = "/srv/nfs/vm1.img"
+NFS_LEASE = 180  # seconds; longer than the watchdog wait, so only a release ends the lock
 BLOCK = 4096
 DOMAIN = bare_guest.domain_xml(disk_element(DISK) + bare_guest.TPM)
 # The unit must allow both names of the device.
@@ -45,13 +44,6 @@ nodes:
   n3: { host_reserved: { memory: 512MiB, vcpus: 0 } }
 vms:
   vm1: { domain: vm1.xml, shutdown_timeout: 1s, placement: { prefer: [n2, n1] } }
-"""
-# A server without earlier clients needs no grace period.
-NFS_SERVER = f"""
-mkdir -p /export; truncate -s 4M /export/{os.path.basename(DISK)}
-echo '/export *(rw,sync,no_subtree_check,no_root_squash)' >/etc/exports
-printf '[nfsd]\\ngrace-time=10\\nlease-time={NFS_LEASE}\\n' >/etc/nfs.conf.d/lab.conf
-systemctl start nfs-server
 """
 
 
@@ -72,9 +64,9 @@ def body(scenario):
     wait_until(lambda: running_on(cluster) in ("n2", "n3"), DEADLINE, "vm1 runs again", 2)
     scenario.measured("vm1 runs again after", time.monotonic() - isolated)
     print(cluster.ctl("n2", "history"))
-    logs = "".join(cluster.node(name).shell("cat /var/log/libvirt/qemu/vm1.log || true")
-                   for name in ("n2", "n3"))
-    expect(LOCK_REFUSED.search(logs.encode()), "the server has kept the lock of n1 for its lease")
+    expect(has(events(cluster, "n2"), "nfs_owner_released", node="n1")
+           and not nfs.refused_starts(cluster.node("n2"), cluster.node("n3")),
+           "the lock of n1 was released before the start")
 
     home = cluster.node(running_on(cluster))
     scenario.step("the disk has the writes from before and after the migration and the failover")
@@ -135,13 +127,12 @@ def start_cluster(scenario):
     system.run(["env", "-C", shared, "QEMU_GROUP=libvirt-qemu", libvirt_tls.PROGRAM,
                 *cluster.nodes])
     scenario.step("n3 starts the NFS server; all hosts mount it and start the cluster")
-    cluster.node("n3").shell(NFS_SERVER)
+    nfs.Server(root_squash=False, lease=NFS_LEASE).start(cluster.node(nfs.SERVER))
 
     def start(name):
         # The driver is loaded after the service has started, as on a host that is being set up.
         cluster.node(name).shell(
-            f"mkdir /srv/nfs; mount -t nfs -o vers=4.2 n3:/export /srv/nfs;"
-            f" echo 'watchdog_device: {WATCHDOGS[name]}' >>/etc/clusterd/clusterd.yaml;"
+            f"{nfs.MOUNT} echo 'watchdog_device: {WATCHDOGS[name]}' >>/etc/clusterd/clusterd.yaml;"
             f" tar -C / -xf {hosts.SHARED}/migration-certificates/{name}.tar;"
             " systemctl stop libvirtd.service; systemctl start libvirtd-tls.socket;"
             " virsh capabilities; systemctl start clusterd-watchdog; modprobe i6300esb;"
@@ -177,14 +168,14 @@ def check_apparmor(scenario, home):
 
 
 def check_nfs(scenario):
-    scenario.step("the lease of the NFS server is known, and every node could start the VM")
+    scenario.step("a failover need not wait for the NFS lease, and every node could start the VM")
 
     def reported():
         vm = vms(scenario.cluster, "n2")["vm1"]
         print(vm["disks"], vm["readiness"], flush=True)
-        return (vm["disks"]["lock_lease_ms"] == 1000 * NFS_LEASE
+        return (has(vm["disks"]["nfs_locks"], "nfs_locks_released_untried")
                 and vm["readiness"]["ready"] == ["n1", "n2", "n3"])
-    wait_until(reported, DEADLINE, "the status shows the lease and three ready nodes", 5)
+    wait_until(reported, DEADLINE, "the status shows the release and three ready nodes", 5)
 
 
 if __name__ == "__main__":
