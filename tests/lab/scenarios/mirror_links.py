@@ -76,6 +76,17 @@ def hung_disk(lab):
     lab.wait_state("healthy", SECOND)
 
 
+def hung_guest_disk(lab):
+    """The disk below the guest hangs, so its host is fenced and the VM uses the other copy."""
+    home, other = lab.pair
+    home.shell(f"dmsetup suspend --noflush --nolockfs {drbd.GROUP}-clusterd_{MIRROR}")
+    lab.wait_alarm("mirror_copy_hung", mirror=MIRROR, node=home.name)
+    lab.wait(lambda: not home.powered, f"{home.name} is fenced", 180)
+    lab.wait_alone(stale=home)
+    expect(lab.home is other, "the VM has moved")
+    lab.boot(home)
+
+
 def link_and_disk(lab):
     """The storage link is cut, and the guest's disk fails with a write that only it has."""
     home = lab.home
@@ -239,6 +250,6 @@ def isolate(lab, links):
 
 
 if __name__ == "__main__":
-    run_cases(storage_link, held_writes, local_disk, hung_disk, link_and_disk, returned_disk,
-              stale_generation, replaced_disk, former_disk, cluster_links, all_links,
+    run_cases(storage_link, held_writes, local_disk, hung_disk, hung_guest_disk, link_and_disk,
+              returned_disk, stale_generation, replaced_disk, former_disk, cluster_links, all_links,
               split_with_a_stale_copy)
