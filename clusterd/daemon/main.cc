@@ -10,15 +10,17 @@
 #include "clusterd/base/version.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
+#include "resource-agents/backup/abandoned_guests.h"
 #include "resource-agents/readiness/check_service.h"
 
 namespace {
 
 constexpr const char* kUsage =
-    "usage: clusterd [--config FILE] [--check-config] | --version\n"
+    "usage: clusterd [--config FILE] [--check-config] | --release-guests | --version\n"
     "  --config FILE    read this node's settings from FILE, if it exists\n"
     "                   (default: /etc/clusterd/clusterd.yaml)\n"
-    "  --check-config   validate the settings, print any errors and exit\n";
+    "  --check-config   validate the settings, print any errors and exit\n"
+    "  --release-guests thaw the guests and end the captures that a daemon has left\n";
 
 // The libvirt hook, which blocks unauthorized VM starts, has its directories fixed at build time.
 // If the daemon used other ones, the hook would block nothing, and a VM could run twice.
@@ -33,6 +35,14 @@ clusterd::Status check_directories(const clusterd::config::NodeSettings& node) {
                   built.state_dir, built.run_dir)};
 }
 
+int release_guests() {
+  const auto log = [](const std::string& line) { std::fprintf(stderr, "%s\n", line.c_str()); };
+  const clusterd::Status released =
+      clusterd::backup::release_abandoned_guests(clusterd::config::NodeSettings().run_dir, log);
+  if (!released) log(released.error().message);
+  return released ? 0 : 1;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -43,6 +53,7 @@ int main(int argc, char** argv) {
         argv[2], std::strtoull(argv[3], nullptr, 10),
         argc > 4 && std::strcmp(argv[4], clusterd::readiness::kHostMounts) == 0);
   }
+  if (argc == 2 && std::strcmp(argv[1], "--release-guests") == 0) std::_Exit(release_guests());
   std::string file = clusterd::config::kNodeSettingsFile;
   bool check_only = false;
   for (int i = 1; i < argc; ++i) {

@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "clusterd/base/text.h"
+#include "resource-agents/backup/abandoned_guests.h"
 #include "resource-agents/backup/backup_job.h"
 #include "resource-agents/backup/freeze.h"
 #include "resource-agents/backup/instant_server.h"
@@ -112,6 +113,9 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
   }
 
   void clean_up(libvirt::Session& session) {
+    if (const Status recorded = record_job_places(options_); !recorded) {
+      options_.log("Only the next daemon will clean up after a job: " + recorded.error().message);
+    }
     const auto notes =
         runner_->clean_up(session, [&] { return stop_unused_instant_servers(session, options_); });
     if (!notes) return;
@@ -196,8 +200,10 @@ void BackupAdapter::thaw(const ThawGuest& request) {
     shared.post(GuestThawed{
         vm, thawed.ok(), thawed ? "" : sanitize_line(thawed.error().message, kBackupDetailLimit)});
   };
-  const Status started = shared_->start(
-      [report, vm = request.vm](libvirt::Session& session) { report(thaw_guest(session, vm)); });
+  const Status started = shared_->start([report, vm = request.vm](libvirt::Session& session) {
+    const Status thawed = thaw_guest(session, vm);
+    report(thawed ? forget_freeze(session.run_dir(), vm) : thawed);
+  });
   if (!started) report(started);
 }
 

@@ -1,9 +1,17 @@
 #include "resource-agents/backup/freeze.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <cerrno>
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "clusterd/os/file.h"
+#include "clusterd/os/try_lock.h"
+#include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/files/guard_files.h"
 #include "resource-agents/libvirt/guest/agent_calls.h"
 
 namespace clusterd::backup {
@@ -49,7 +57,50 @@ bool has_agent_channel(const std::string& xml) {
   return xml.find("org.qemu.guest_agent.0") != std::string::npos;
 }
 
+std::string marks_directory(const std::string& run_dir) {
+  return run_dir + "/frozen";
+}
+
+std::string mark_path(const std::string& run_dir, VmId vm) {
+  return marks_directory(run_dir) + "/" + vm.str();
+}
+
+Result<Descriptor> create_mark(const std::string& run_dir, VmId vm) {
+  if (::mkdir(marks_directory(run_dir).c_str(), 0700) != 0 && errno != EEXIST) {
+    return system_error("cannot create " + marks_directory(run_dir), errno);
+  }
+  auto mark = try_lock(mark_path(run_dir, vm), O_CREAT);
+  if (mark && !mark.value()) return Error{"the guest is being thawed after an earlier job"};
+  return mark;
+}
+
+// Calls `thaw` if the guest has a mark that no process has locked, and then removes the mark.
+Status clear_mark(const std::string& run_dir, VmId vm, const std::function<Status()>& thaw) {
+  const std::string path = mark_path(run_dir, vm);
+  const auto mark = try_lock(path);
+  if (!mark) return mark.error();
+  if (!mark.value()) return ok_status();
+  if (Status thawed = thaw(); !thawed) return thawed;
+  return ::unlink(path.c_str()) == 0 ? ok_status() : system_error("cannot remove " + path, errno);
+}
+
 }  // namespace
+
+Result<std::set<VmId>> marked_guests(const std::string& run_dir) {
+  return libvirt::VmFiles(marks_directory(run_dir)).all();
+}
+
+Status thaw_abandoned_guest(libvirt::Session& session, const std::string& run_dir, VmId vm) {
+  return clear_mark(run_dir, vm, [&]() -> Status {
+    const auto domain = block::find_active_domain(session, vm);
+    if (!domain) return domain.error();
+    return domain.value() ? thaw_guest(session, vm) : ok_status();
+  });
+}
+
+Status forget_freeze(const std::string& run_dir, VmId vm) {
+  return clear_mark(run_dir, vm, ok_status);
+}
 
 Status thaw_guest(libvirt::Session& session, VmId vm) {
   if (Status up = session.ensure(libvirt::Clock::now() + kThawTimeout); !up) return up;
@@ -81,12 +132,22 @@ Status GuestFreeze::freeze() {
   // A silent agent gets no freeze, which it might perform later. Nor does a guest that another
   // program has frozen, which is then not thawed either.
   if (Status ready = require_thawed(session_, vm_); !ready) return ready;
+  auto mark = create_mark(session_.run_dir(), vm_);
+  if (!mark) return mark.error();
+  mark_ = std::move(mark).value();
   may_be_frozen_ = true;
   const auto reply = ask_agent(session_, vm_, "guest-fsfreeze-freeze", kFreezeTimeout);
   if (Status answered = status_of(reply); !answered) return answered;
   // The agent returns the number of file systems that it has frozen.
   if (agent_returned(reply, 0)) return Error{"the guest agent has found no file system to freeze"};
   return ok_status();
+}
+
+void GuestFreeze::on_thawed() {
+  // A mark that remains only causes a needless thaw after the next exit of the daemon.
+  ::unlink(mark_path(session_.run_dir(), vm_).c_str());
+  mark_.reset();
+  on_thawed_();
 }
 
 Status GuestFreeze::thaw() {
@@ -98,14 +159,14 @@ Status GuestFreeze::thaw() {
   // Windows thaws by itself after 10 s, and then rejects this command.
   const Status held = status_of(ask_agent(session_, vm_, "guest-fsfreeze-thaw", kThawTimeout));
   if (held && require_thawed(session_, vm_)) {
-    on_thawed_();
+    on_thawed();
     return held;
   }
   retries_ = std::jthread([this](const std::stop_token& stop) {
     libvirt::CallCounter calls;
     libvirt::Session session(uri_, calls);
     do {
-      if (thaw_guest(session, vm_)) return on_thawed_();
+      if (thaw_guest(session, vm_)) return on_thawed();
       std::this_thread::sleep_for(Duration(250));
     } while (!stop.stop_requested());
   });

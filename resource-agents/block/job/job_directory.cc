@@ -12,6 +12,7 @@
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 #include "clusterd/os/trusted_path.h"
+#include "clusterd/os/try_lock.h"
 #include "resource-agents/block/capture/capture.h"
 
 namespace clusterd::block {
@@ -19,6 +20,7 @@ namespace {
 
 constexpr const char* kJobPrefix = "job-";
 constexpr const char* kJobNote = "/note";
+constexpr const char* kJobClaim = "/claim";
 
 // The lock belongs to every process that inherits the descriptor. It is on a file, because the
 // descriptor of a directory would lead a helper out of its sandbox.
@@ -49,8 +51,9 @@ Result<JobDirectory> create_job_directory(const std::string& scratch_dir, const 
     return system_error("cannot create a directory in " + scratch_dir, errno);
   }
   auto lock = lock_directory(path);
-  const Status ready = lock ? replace_file(path + kJobNote, note) : lock.error();
-  if (ready) return JobDirectory{path, std::move(lock).value()};
+  auto claim = lock ? try_lock(path + kJobClaim, O_CREAT) : lock.error();
+  const Status ready = claim ? replace_file(path + kJobNote, note) : claim.error();
+  if (ready) return JobDirectory{path, std::move(lock).value(), std::move(claim).value()};
   std::error_code ignored;  // the next daemon removes what remains
   std::filesystem::remove_all(path, ignored);
   return ready.error();
@@ -81,6 +84,26 @@ Status remove_job_directory(libvirt::Session& session, const std::string& direct
   if (const auto lock = lock_directory(directory); !lock) return lock.error();
   std::filesystem::remove_all(directory, error);
   return error ? Status(Error{error.message()}.in("cannot remove " + directory)) : ok_status();
+}
+
+Status remove_abandoned_job(libvirt::Session& session, const std::string& directory) {
+  const auto claim = try_lock(directory + kJobClaim, O_CREAT);
+  // A full file system must not prevent the cleanup, and a job without the file is not released.
+  if (claim && !claim.value()) return Error{"clusterd-thaw.service is ending the capture"};
+  return remove_job_directory(session, directory);
+}
+
+Status release_abandoned_capture(libvirt::Session& session, const std::string& directory) {
+  // A new job has its claim before it has a record, so this never takes the claim away from it.
+  const auto record = read_capture_record(directory);
+  if (!record) return record.error();
+  if (!record.value()) return ok_status();
+  const auto claim = try_lock(directory + kJobClaim);
+  if (!claim) return claim.error();
+  if (!claim.value()) return ok_status();
+  if (Status released = release_capture(session, directory); !released) return released;
+  const std::string path = directory + kJobClaim;
+  return ::unlink(path.c_str()) == 0 ? ok_status() : system_error("cannot remove " + path, errno);
 }
 
 }  // namespace clusterd::block

@@ -14,6 +14,7 @@ namespace clusterd::block {
 struct JobDirectory {
   std::string path;
   Descriptor lock;  // see JobContext::lock_fd
+  Descriptor claim;  // a lock that no other process inherits; see release_abandoned_capture()
 };
 
 // Creates the directory, and `scratch_dir` if it is missing, and stores `note` in it. Fails if
@@ -30,5 +31,13 @@ struct JobDirectory {
 // Ends the job's capture, and removes its directory. Fails if the capture cannot be ended or if a
 // process still has the lock; the caller must then try again.
 [[nodiscard]] Status remove_job_directory(libvirt::Session& session, const std::string& directory);
+
+// The same for the job of an earlier daemon. Also fails during release_abandoned_capture().
+[[nodiscard]] Status remove_abandoned_job(libvirt::Session& session, const std::string& directory);
+
+// Calls release_capture(), unless a daemon has the job's claim or this has been done. Fails if that
+// call does.
+[[nodiscard]] Status release_abandoned_capture(libvirt::Session& session,
+                                               const std::string& directory);
 
 }  // namespace clusterd::block

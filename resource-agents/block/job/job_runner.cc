@@ -131,7 +131,7 @@ std::optional<std::vector<std::string>> JobRunner::clean_up(libvirt::Session& se
     if (!outcome) return outcome;
     for (const std::string& directory : directories.value()) {
       const std::string note = note_of_job(directory);
-      const Status removed = remove_job_directory(session, directory);
+      const Status removed = remove_abandoned_job(session, directory);
       if (removed) notes.push_back(note);
       if (!removed) outcome = removed;
     }
