@@ -70,6 +70,7 @@
 #include "clusterd/web/action_api.h"
 #include "clusterd/web/alert_webhook.h"
 #include "clusterd/web/api.h"
+#include "fencing/census/census_exchange.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
@@ -167,6 +168,10 @@ class Daemon {
   std::unique_ptr<store::FileRecording> recording_;  // null if recording is disabled
   std::unique_ptr<Recorder> recorder_;
   std::unique_ptr<SatelliteService> satellites_;
+  census::CensusClient censuses_{
+      loop_,
+      {[this](ReportCensus census) { consume(std::move(census)); },
+       [this](const std::string& line) { log(qb::LogLevel::warning, line); }}};
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<SensorWatch> sensors_;
@@ -448,7 +453,8 @@ void Daemon::keep_configuration(const ClusterState& state) {
 // The heuristic of a quorum device tests this file when the ring splits
 // (docs/design/fencing.md#two-hosts).
 void Daemon::publish_split_rank(const ClusterState& state) {
-  const bool yields = yields_split(state, driver_->controller().self().node);
+  const bool yields = yields_split(state, driver_->controller().self().node) ||
+                      (link_guard_ && link_guard_->has_left());
   if (std::exchange(yields_split_, yields) == yields) return;
   const std::string path = settings_.run_dir + "/" + corosync::kYieldFile;
   Status done = ok_status();
@@ -569,6 +575,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   ports.replication = &node.replication();
   ports.mirrors = &node.mirrors();
   ports.volumes = &node.volumes();
+  ports.censuses = &censuses_;
   if (settings_.libvirt_uri != kNoLibvirt) {
     ports.load = &node.load_sampler();
     ports.backups = &node.backups();
@@ -608,9 +615,14 @@ void Daemon::join_group(NodeId self) {
       loop_, self, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
   if (settings_.link_probe_port == 0 || unwritable_) return;
+  // A stalled ring applies no entry, so a node that leaves it must publish that by itself.
+  const auto on_alarm = [this, warn = on_listener_change()](const std::string& text) {
+    publish_split_rank(driver_->controller().state());
+    warn(text);
+  };
   link_guard_ = std::make_unique<LinkGuard>(
       loop_, driver_->controller(), corosync_->ring(), settings_.link_probe_port,
-      LinkGuard::Hooks{[this](Event event) { consume(std::move(event)); }, on_listener_change()});
+      LinkGuard::Hooks{[this](Event event) { consume(std::move(event)); }, on_alarm});
 }
 
 void Daemon::make_web(const std::string& name) {

@@ -145,6 +145,11 @@ CLUSTERD_NOTICE(daemon_left_for_reset, (),
 CLUSTERD_NOTICE(daemon_down_no_fence_device, (), "it has no fence device");
 CLUSTERD_NOTICE(daemon_down_on_other_node, (other), "the daemon on {other} is also unavailable");
 CLUSTERD_NOTICE(daemon_down_needed_for_quorum, (other), "{other} would lose quorum");
+CLUSTERD_NOTICE(daemon_down_service_stopped, (), "its clusterd.service has been stopped");
+CLUSTERD_NOTICE(daemon_down_during_upgrade, (), "an upgrade is in progress");
+CLUSTERD_NOTICE(daemon_down_has_only_copy, (mirror), "it has the only sound copy of {mirror}");
+CLUSTERD_NOTICE(daemon_down_census_outdated, (),
+                "its clusterd-heartbeat has not confirmed recently that no guest runs there");
 
 // What would happen if this node were isolated.
 CLUSTERD_NOTICE(isolation_fence_race, (),

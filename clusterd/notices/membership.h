@@ -56,8 +56,8 @@ CLUSTERD_NOTICE(node_daemon_not_started, (node),
 CLUSTERD_NOTICE(node_daemon_died, (node, outlook),
                 "The daemon on {node} has stopped, but the node is alive: {outlook}");
 CLUSTERD_NOTICE(node_daemon_died_no_fence, (node, outlook),
-                "The daemon on {node} has stopped. The node is alive and will not be fenced: "
-                "{outlook}");
+                "The daemon on {node} has stopped. The node is alive and will not be fenced while "
+                "its guests run: {outlook}");
 CLUSTERD_NOTICE(node_entered_quarantine, (node, failures),
                 "{node} failed {failures} times within an hour and is quarantined; it receives VMs "
                 "only if no other node has capacity");

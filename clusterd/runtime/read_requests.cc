@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
@@ -177,8 +178,8 @@ ControlReply reply_from_state(const ControlRequest& request, const ClusterState&
             return report_reply(report, query.binary);
           },
           [&](const ApplyConfiguration& query) {
-            return payload_reply(
-                review_json(state.config, review(state, change_of(query), now, scratch)));
+            const ChangeConfiguration change = with_supported_defaults(state, change_of(query));
+            return payload_reply(review_json(state.config, review(state, change, now, scratch)));
           },
           [&](const GetCredentials& query) {
             return payload_reply(

@@ -332,6 +332,25 @@ void Checkers::on_power_request(const SimHost& host, const DispatchPower& reques
   if (request.kind == PowerOpKind::fence) check_fence(host, request.target);
 }
 
+// Returns a working guest that the fence of a host in the ring would end or start a second time,
+// if no operator, setting or announcement has asked for that fence. A guest that is still booting
+// may have started after the census.
+static std::optional<VmId> guest_lost_by_default(const ClusterState& state, const SimHost& victim) {
+  const auto node = state.nodes.find(victim.id);
+  if (node == state.nodes.end() || node->second.loss || node->second.announced_exit ||
+      state.config.cluster.on_daemon_death == OnDaemonDeath::fence) {
+    return std::nullopt;
+  }
+  const bool receives = std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
+    return plan.second.receiving_node == NodeBoot{victim.id, victim.boot};
+  });
+  if (receives && !node->second.census) return std::nullopt;  // it is known to be idle (D6)
+  for (const auto& [vm, domain] : victim.domains) {
+    if (domain.state == DomainState::running && domain.agent && !domain.hung) return vm;
+  }
+  return victim.departed.empty() ? std::nullopt : std::optional(*victim.departed.begin());
+}
+
 void Checkers::check_fence(const SimHost& host, NodeId target) {
   const std::string subject = name_of(host.id) + " fences " + name_of(target);
   const DaemonView victim = view_of_(target);
@@ -346,6 +365,11 @@ void Checkers::check_fence(const SimHost& host, NodeId target) {
     fail("S6", subject + ": " + std::to_string(times.size()) + " times within a minute");
   }
   check_healthy(host, target);
+  const DaemonView view = view_of_(host.id);
+  if (const auto vm = view.known ? guest_lost_by_default(*view.state, env_.world.host(target))
+                                 : std::nullopt) {
+    fail("R22", subject + " by default, although " + name_of(*vm) + " works");
+  }
 }
 
 // A node that has lost many peers at once may itself be the isolated one. The check refers to the

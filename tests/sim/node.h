@@ -9,6 +9,7 @@
 
 #include "clusterd/runtime/driver.h"
 #include "tests/sim/backups.h"
+#include "tests/sim/census.h"
 #include "tests/sim/clock.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/fencer.h"
@@ -196,6 +197,7 @@ class SimNode {
     bool flipped = false;
     bool supervised = true;  // systemd restarts the daemon when it exits
     SimTime ready{0};        // the daemon handles no event before this time
+    std::unique_ptr<SimCensuses> censuses;
     std::unique_ptr<SimLoadSampler> load;
     std::shared_ptr<Mirrors> mirrors;
     std::optional<WallClockRead> clock;  // as last posted

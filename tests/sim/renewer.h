@@ -31,6 +31,7 @@ class SimRenewer {
   void power_cut();
   void configure(const ConfigureRenewer& request);
 
+  [[nodiscard]] bool is_running() const { return !missing_since_; }
   // Returns what a ping that is sent now acknowledges.
   [[nodiscard]] FlatMap<NodeId, ReceivedPing> accepted() const;
   void receive(LeasePath path, NodeId sender, const HeartbeatSlot& ping);

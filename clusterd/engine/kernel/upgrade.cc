@@ -35,4 +35,15 @@ std::optional<Notice> upgrade_blocker(const ClusterState& state, std::uint32_t n
   return notice::feature_level_too_low(needed, state.feature_level, outdated, absent);
 }
 
+ChangeConfiguration with_supported_defaults(const ClusterState& state, ChangeConfiguration change) {
+  // A lower level would reject the entry, and does not check what this flag waives.
+  if (state.feature_level < 4) change.existed = false;
+  auto& cluster = change.upsert.cluster;
+  if (state.feature_level < kCensusLevel && cluster &&
+      cluster->on_daemon_death == OnDaemonDeath::automatic) {
+    cluster->on_daemon_death = OnDaemonDeath::alert;
+  }
+  return change;
+}
+
 }  // namespace clusterd

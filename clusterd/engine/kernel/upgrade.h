@@ -18,4 +18,10 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> upgrade_blocker(const ClusterState& state,
                                                     std::uint32_t needed);
 
+// Returns the change with `on_daemon_death: auto`, the default, replaced by `alert` if the
+// cluster's feature level lacks it. An older daemon could not decode the entry. Likewise clears
+// ChangeConfiguration::existed.
+[[nodiscard]] ChangeConfiguration with_supported_defaults(const ClusterState& state,
+                                                          ChangeConfiguration change);
+
 }  // namespace clusterd

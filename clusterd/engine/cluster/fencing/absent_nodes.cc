@@ -64,6 +64,7 @@ FlatSet<NodeId> classify_absent_nodes(ClusterState& state, const ActiveView& bef
     node.daemon_died = daemon_down && !cold_start && (node.daemon_died || was_member);
     if (!daemon_down) {
       node.daemon_down_since.reset();
+      node.census.reset();
     } else if (!node.daemon_down_since) {
       node.daemon_down_since = state.time;
       node.power_watch.reset();

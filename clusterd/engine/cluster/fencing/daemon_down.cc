@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/census.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/hold.h"
@@ -54,12 +55,6 @@ bool has_no_guests(const ClusterState& state, NodeId id) {
          });
 }
 
-bool waits_for_activation(const PlanState& plan) {
-  return plan.is_owner() && std::ranges::any_of(plan.vms, [](const auto& member) {
-           return member.second.disks == DiskRole::activating;
-         });
-}
-
 // The helpers of a dead daemon, or the threads of a hung one, may still write the replica disks.
 // Only the end of the boot proves that they do not. Guests are given up for that only if the policy
 // is `fence`, and ahead of their time only if the recovery of other VMs waits.
@@ -72,14 +67,33 @@ std::optional<PendingFence> receiving_node_fence(const ClusterState& state, Node
     const bool may_end_guests =
         settings.on_daemon_death == OnDaemonDeath::fence && waits_for_activation(plan);
     if (!may_end_guests && !has_no_guests(state, id)) continue;
-    const Duration wait = node.daemon_died ? kReceivingDaemonWait
-                                           : std::max(kReceivingDaemonWait, settings.startup_wait);
-    return PendingFence{*node.daemon_down_since + wait, daemon_down_blocker(state, id, now), name};
+    return PendingFence{end_of_daemon_wait(state, node, kReceivingDaemonWait),
+                        daemon_down_blocker(state, id, now), name};
   }
   return std::nullopt;
 }
 
+std::optional<PendingFence> default_fence(const ClusterState& state, NodeId id, ClusterTime now) {
+  auto fence = census_fence(state, id);
+  if (fence && !fence->blocked_by) fence->blocked_by = daemon_down_blocker(state, id, now);
+  if (fence && !fence->blocked_by && now > state.nodes.at(id).census->asked + kCensusLifetime) {
+    fence->blocked_by = notice::daemon_down_census_outdated();
+  }
+  return fence;
+}
+
 }  // namespace
+
+bool waits_for_activation(const PlanState& plan) {
+  return plan.is_owner() && std::ranges::any_of(plan.vms, [](const auto& member) {
+           return member.second.disks == DiskRole::activating;
+         });
+}
+
+ClusterTime end_of_daemon_wait(const ClusterState& state, const NodeState& node, Duration wait) {
+  return *node.daemon_down_since +
+         (node.daemon_died ? wait : std::max(wait, state.config.cluster.startup_wait));
+}
 
 std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId id) {
   std::uint64_t remaining = 0;
@@ -99,10 +113,11 @@ std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId 
   if (auto announced = announced_fence(state, id, now); announced && !announced->blocked_by) {
     return announced;
   }
-  // A clean shutdown or a drain means that an operator is working on the node.
-  if (!node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};
+  if (!node.daemon_down_since || is_attended(node)) return {};
   const auto for_plan = receiving_node_fence(state, id, now);
-  if (state.config.cluster.on_daemon_death != OnDaemonDeath::fence) return for_plan;
+  if (state.config.cluster.on_daemon_death != OnDaemonDeath::fence) {
+    return for_plan ? for_plan : default_fence(state, id, now);
+  }
   const bool helps = std::ranges::any_of(state.vms.on(id), [&](const auto& vm) {
     return vm.second.holders.contains({id, node.boot}) && should_run(vm.second);
   });

@@ -226,6 +226,9 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
     state.cluster = body.bootstrap->cluster;
     state.name = body.bootstrap->name;
     state.config.cluster.name = body.bootstrap->name;
+    if (body.feature_level < kCensusLevel) {
+      state.config.cluster.on_daemon_death = OnDaemonDeath::alert;  // the default of older daemons
+    }
     record(state, EventKind::cluster_created, entry.sender, std::nullopt,
            notice::cluster_created(state.name));
   }
