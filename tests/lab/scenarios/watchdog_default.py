@@ -62,7 +62,7 @@ def body(scenario):
 
         scenario.step("clusterd-heartbeat restarts on n1, where the daemon and Corosync are down")
         wait_armed(cluster, "n1")
-        with common_faults.daemons_down(cluster):  # so that nobody fences n1
+        with common_faults.daemons_down(cluster):  # so that no node fences n1
             n1 = cluster.node("n1")
             n1.hold_service("corosync")
             n1.kill_service("heartbeat")

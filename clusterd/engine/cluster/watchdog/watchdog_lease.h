@@ -55,7 +55,7 @@ class WatchdogLease {
   }
   void watch_second_path(StepContext& context);
   // Returns whether the watchdog must be off, because a failure of the cluster network alone would
-  // reset this node, and nobody has chosen that.
+  // reset this node, and no administrator chose that.
   [[nodiscard]] bool lacks_second_path(const StepContext& context) const;
   // Returns why the watchdog must not be armed even if it is needed.
   [[nodiscard]] std::optional<Notice> arming_blocker(const StepContext& context) const;
