@@ -40,6 +40,7 @@ pkg_check_modules(crypt REQUIRED IMPORTED_TARGET libcrypt)
 pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
 pkg_check_modules(seccomp REQUIRED IMPORTED_TARGET libseccomp)
 pkg_check_modules(mnl REQUIRED IMPORTED_TARGET libmnl)
+pkg_check_modules(tirpc REQUIRED IMPORTED_TARGET libtirpc)
 pkg_check_modules(nbd REQUIRED IMPORTED_TARGET libnbd)
 pkg_check_modules(nbdkit REQUIRED nbdkit)
 pkg_check_modules(fuse3 REQUIRED IMPORTED_TARGET fuse3)
@@ -118,7 +119,7 @@ clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE EXCLUDE files/*.c
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
-  DEPENDS ${edge} domain os os_helper agent_libvirt
+  DEPENDS ${edge} domain os os_helper agent_libvirt agent_nfs
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
        nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_load resource-agents/load DEPENDS ${edge} agent_libvirt
@@ -130,12 +131,17 @@ clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os LIBS Threads::Thre
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} os
   LIBS Threads::Threads)
 # This layer includes two headers of fencing/watchdog, but links nothing from that folder.
-clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os
+clusterd_layer(fencing_census fencing/census DEPENDS ${edge} os adapters_corosync libvirt_files
+  LIBS PkgConfig::pugixml Threads::Threads)
+clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os os_helper
   LIBS PkgConfig::gnutls Threads::Threads)
 
 # This layer uses the secret files and the redaction of fencing/agent.
 clusterd_layer(agent_ocf resource-agents/ocf
   DEPENDS ${edge} os fencing_agent LIBS Threads::Threads)
+
+clusterd_layer(agent_nfs resource-agents/nfs
+  DEPENDS ${edge} os os_helper LIBS nlohmann_json::nlohmann_json Threads::Threads)
 
 clusterd_layer(agent_drbd resource-agents/drbd
   DEPENDS ${edge} os LIBS PkgConfig::mnl PkgConfig::gnutls Threads::Threads)
@@ -221,9 +227,9 @@ clusterd_layer(daemon clusterd/daemon
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           adapters_console adapters_credentials adapters_satellites agent_backup agent_site
-          site_link agent_colo
+          site_link agent_colo agent_nfs
           agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
-          fencing_agent fencing_watchdog fencing_storage
+          fencing_agent fencing_census fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
 target_compile_definitions(clusterd_daemon PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 clusterd_program(clusterd clusterd/daemon/main.cc ALONE DEPENDS daemon)
@@ -231,7 +237,7 @@ clusterd_program(clusterd clusterd/daemon/main.cc ALONE DEPENDS daemon)
 clusterd_layer(ctl clusterd/ctl RECURSIVE
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
           adapters_control adapters_corosync adapters_credentials adapters_host os
-          site_journal_files agent_drbd
+          site_journal_files agent_drbd agent_nfs
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml
   EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
@@ -251,7 +257,7 @@ target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
-  DEPENDS base fencing_storage adapters_corosync LIBS Threads::Threads)
+  DEPENDS base fencing_census fencing_storage adapters_corosync LIBS Threads::Threads)
 clusterd_program(clusterd-beacon clusterd/adapters/satellites/beacon/main.cc
   DEPENDS base adapters_satellites LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
@@ -259,6 +265,8 @@ clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
 clusterd_program(clusterd-launcher clusterd/os/helper/launcher/main.cc DEPENDS os_helper)
 clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base
   LIBS ${RBD} ${RADOS} nlohmann_json::nlohmann_json)
+clusterd_program(clusterd-nfs resource-agents/nfs/helper/main.cc DEPENDS agent_nfs
+  LIBS PkgConfig::tirpc)
 clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
 clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
   DEPENDS site_receiver)
@@ -281,7 +289,7 @@ clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
           clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator
-          clusterd-beacon)
+          clusterd-beacon clusterd-nfs)
 
 # The simulator without main(), so that the unit tests can link it.
 clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime site_journal_rules

@@ -59,7 +59,7 @@ void describe(JsonObject& out, const Notice& notice) {
   }
   const NoticeTree tree = tree_of(notice);
   out.component("Notice", "A reason, an alarm or a rejection.");
-  out("code", tree.part->code, "A stable identifier of the condition.");
+  out("code", tree.part->code, "An identifier of the condition.");
   out("args", arguments_json(tree), "The values that the message refers to, by name.");
   out("message", render(tree), "Text for people. The wording may change.");
 }

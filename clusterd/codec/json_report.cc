@@ -291,7 +291,8 @@ static void describe(JsonObject& out, const VmReport::Disks& disks) {
   std::vector<Notice> problems = disks.io_problems;
   problems.insert(problems.end(), disks.lock_problems.begin(), disks.lock_problems.end());
   out("lock_lease_ms", disks.lock_lease,
-      "How long the locks on the disks would outlive the host; null if they would not expire.");
+      "How long the locks on the disks would delay a failover; null if they may not expire.");
+  out("nfs_locks", disks.nfs_locks, "Whether NFSv4 locks would be released, or else why not.");
   out("problems", problems);
 }
 
@@ -669,6 +670,7 @@ static void describe(JsonObject& out, const ForecastReport& report) {
   out("drain_rejected", report.drain_rejected);
   out("drain_problems", report.drain_problems, "Why the drain would fail.");
   out("drain_warnings", report.drain_warnings, "Problems that the drain would get around.");
+  out("nfs_locks", report.nfs_locks, "Whether NFSv4 locks would be released, or else why not.");
   out("power_loss", report.power_loss,
       "Failed nodes that only an operator could confirm as dead if they had lost all power.");
 }

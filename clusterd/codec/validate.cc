@@ -413,7 +413,17 @@ class Validator {
   void rules(const NodeCondition& c) { text(c.detail, kConditionDetail); }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
   void rules(const StorageIdentity& i) { text(i.directory, kMaxDiskDirectory); }
-  void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
+  void rules(const DiskStatus& d) {
+    text(d.problem, limits::kDetail);
+    text(d.nfs_server, kMaxNfsText);
+  }
+  void rules(const NfsMount& m) {
+    name(m.server);
+    text(m.owner, kMaxNfsText);
+  }
+  void rules(const ReportNfsClient& r) { at_most(r.mounts.size(), kMaxNfsMounts, "mounts"); }
+  void rules(const ReleaseNfsOwner& r) { node(r.dead.node); }
+  void rules(const NfsOwnerReleased& r) { text(r.status, kMaxNfsText); }
   void rules(const RbdClient& c) { name(c.address); }
   void rules(const ReportDisks& r) { at_most(r.disks.size(), kMaxWatchedDisks, "disks"); }
   void rules(const GuestProof& p) { at_most(p.probes.size(), limits::kProbes, "probes"); }
@@ -425,6 +435,11 @@ class Validator {
   }
   void rules(const WatchdogExpired& o) { node(o.host.node); }
   void rules(const NotifyFenced& c) { node(c.host.node); }
+  void rules(const ReportCensus& r) { node(r.node); }
+  void rules(const Census& c) {
+    at_most(c.paused.size(), kMaxCensusVms, "paused");
+    at_most(c.powered_off.size(), kMaxCensusVms, "powered_off");
+  }
   void rules(const FoundOff& f) {
     node(f.target.node);
     at_most(f.level.size(), kMaxLevelDevices, "level");

@@ -9,6 +9,7 @@
 
 #include "clusterd/base/fields.h"
 #include "clusterd/engine/admin/commands/request_tracker.h"
+#include "clusterd/engine/cluster/fencing/census_taker.h"
 #include "clusterd/engine/cluster/fencing/fence_executor.h"
 #include "clusterd/engine/cluster/fencing/power_precheck.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeat_monitor.h"
@@ -46,6 +47,7 @@
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/engine/vm/lifecycle/vm_reporter.h"
 #include "clusterd/engine/vm/mirrors/mirror_manager.h"
+#include "clusterd/engine/vm/nfs/nfs_releaser.h"
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 #include "clusterd/engine/vm/reconfigure/reconfigure_executor.h"
 #include "clusterd/engine/vm/resources/resource_manager.h"
@@ -100,6 +102,8 @@ struct Components {
   SatelliteMonitor satellites;  // only on a voter
   Follower follower;            // only on a satellite
   PairExecutor pairs{domains};
+  CensusTaker censuses;
+  NfsReleaser nfs;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -112,7 +116,7 @@ struct Components {
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
                   s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower,
-                  s.pairs);
+                  s.pairs, s.censuses, s.nfs);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

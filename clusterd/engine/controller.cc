@@ -123,6 +123,7 @@ class Controller::Impl final : public StepContext, public Components {
     if (readiness.reconcile(*this)) reporter.mark_dirty();
     conditions.reconcile(*this, readiness);
     disks.reconcile(*this, reporter.changed());
+    nfs.reconcile(*this);
     if (follower.may_report(replica.durable()) && !satellites.withholds_inventory(state())) {
       reporter.reconcile(*this, readiness.has_first_results());
     }
@@ -189,6 +190,7 @@ class Controller::Impl final : public StepContext, public Components {
     acks.acknowledge(*this, digests.with_digest(progress), replica.sync_requested());
     acks.demote_laggards(*this);
     satellites.reconcile(*this);
+    censuses.reconcile(*this);
     precheck.reconcile(*this);  // before plan(): FoundOff must precede the fence that it replaces
     const LeaseEnds lease_ends = plan_lease_ends(state(), cluster_now());
     if (lease_ends.next) wake_at(*lease_ends.next);
@@ -214,6 +216,8 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const CertificatesRead& event) { calendar.on(event); }
   void on(const LoadSampled& event) { load.on(*this, event); }
   void on(const LocksReleased& event) { disks.on(*this, event); }
+  void on(const ReportNfsClient& event) { nfs.on(event); }
+  void on(const NfsOwnerReleased& event) { nfs.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
   void on(const MirrorObserved& event) { mirrors.on(*this, event); }
   void on(const VolumeJobProgressed& event) { volumes.on(event); }
@@ -277,6 +281,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const ReportPair& event) { pairs.on(*this, event); }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
   void on(const PeersSilent& event) { precheck.on(*this, event); }
+  void on(const ReportCensus& event) { CensusTaker::on(*this, event); }
   void on(const SatellitesListed& event) { satellites.on(event); }
   void on(const SatellitesProbed& event) { satellites.on(event); }
   void on(const SatellitesConnected& event) { satellites.on(event); }

@@ -68,9 +68,12 @@ struct ChangeConfiguration {
   // It is nullopt for a review, and for a change that the cluster derives from another site's plan.
   std::optional<std::set<std::string>> confirmed_removals = {};
   bool from_point = false;  // the VMs in `upsert` are held, because their originals may run (R30)
+  // `upsert` has been in use before, as in a restore or a rebuild, so it may lack heartbeats (R38).
+  bool existed = false;
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.command, s.by, s.decision, s.force_vms,
-                  s.confirmed_removals, s.from_point);
+                  s.confirmed_removals, s.from_point, s.existed);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 10; }
 };
 
 // What one configuration change has added, by the names under which it could be removed again.

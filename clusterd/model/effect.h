@@ -49,7 +49,7 @@ struct EffectTypes {
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
       CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary,
-      SaveDiagnostics>;
+      SaveDiagnostics, WatchNfsClient, ReleaseNfsOwner, TakeCensus>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -73,7 +73,8 @@ struct EventTypes {
       SiteCertificateCreated, GuestAddressesChanged, ReconfigurationEnded, MirrorObserved,
       InputsPending, GroupStalled, RenewerReported, VolumeJobProgressed, VolumeJobEnded,
       PoolChecked, SatellitesListed, SatellitesProbed, SatellitesConnected, RelayProgress,
-      RelayLost, NotifyFenced, ReportPair, GuestDisksSampled, DiagnosticsSaved>;
+      RelayLost, NotifyFenced, ReportPair, GuestDisksSampled, DiagnosticsSaved, ReportNfsClient,
+      NfsOwnerReleased, ReportCensus>;
 };
 using Event = LargeVariant<EventTypes>;
 extern template class LargeVariant<EventTypes>;

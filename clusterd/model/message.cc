@@ -86,6 +86,8 @@ auto vms(const DedupKey& by_type) {
       },
       [](const ReportMirror& b) { return named(mirror_report, b.mirror); },
       [](const ReportDisks& b) { return row(all_nodes, logged, of_vm(disk_report, b.vm), b.vm); },
+      [by_type](const ReportNfsClient&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const NfsOwnerReleased&) { return row(all_nodes, logged, by_type, kAny); },
       [](const LocksReleased& b) {
         return row(all_nodes, logged, of_vm(lock_release, b.vm), b.vm);
       },
@@ -211,6 +213,10 @@ auto fencing(const DedupKey& by_type) {
       },
       [](const NotifyFenced& b) {
         return row(only_voters, awaited, of_node(fenced_notification, b.host.node), kAny);
+      },
+      [by_type](const ReportCensus& b) {
+        return row(only_voters, logged, {by_type.scope, by_type.number << 32U | b.node.value},
+                   kAny);
       },
       [by_type](const ReportWatchdog&) { return row(only_voters, awaited, by_type, kAny); },
       [](const WatchdogExpired& b) {

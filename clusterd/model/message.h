@@ -13,9 +13,11 @@
 #include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cluster/calendar.h"
+#include "clusterd/model/cluster/census.h"
 #include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/cluster/membership.h"
+#include "clusterd/model/cluster/nfs.h"
 #include "clusterd/model/cluster/satellite.h"
 #include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog.h"
@@ -63,7 +65,7 @@ struct BodyTypes {
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
       AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
-      ReportPair, ReportGuest>;
+      ReportPair, ReportGuest, ReportNfsClient, NfsOwnerReleased, ReportCensus>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

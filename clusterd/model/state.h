@@ -19,9 +19,11 @@
 #include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
+#include "clusterd/model/cluster/census.h"
 #include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/cluster/membership.h"
+#include "clusterd/model/cluster/nfs.h"
 #include "clusterd/model/cluster/satellite.h"
 #include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog.h"
@@ -92,6 +94,7 @@ struct NodeState {
   std::optional<ClusterTime> expected_until;
   NodeProofs proofs;
   std::optional<DrillFence> drill_fence;  // see drill_fence_of()
+  std::optional<CensusRecord> census;     // only while `daemon_down_since` is set
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
@@ -100,7 +103,8 @@ struct NodeState {
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
                   s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot,
                   s.storage_changes, s.storage_recovered_at, s.announced_exit, s.expected_until,
-                  s.proofs, s.drill_fence);
+                  s.proofs, s.drill_fence, s.census);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 36 : 37; }
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
@@ -143,6 +147,8 @@ struct ClusterState {
   std::vector<Acknowledgement> acknowledgements;  // the next command removes the expired ones
   DrillState drill;
   SatelliteTable satellites;
+  NfsState nfs;
+  std::map<std::string, BlockStorage> block_storages;  // by the name of the storage (R38)
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -157,8 +163,10 @@ struct ClusterState {
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
-                  s.acknowledgements, s.drill, s.satellites);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? 32 : 33; }
+                  s.acknowledgements, s.drill, s.satellites, s.nfs, s.block_storages);
+  static constexpr std::size_t known_at(std::uint32_t level) {
+    return level < 3 ? 32 : level < 4 ? 33 : 35;
+  }
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

@@ -61,6 +61,7 @@ struct Registration {
 #include "clusterd/notices/mirror_doctor.h"
 #include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
+#include "clusterd/notices/nfs.h"
 #include "clusterd/notices/outdated.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/plans.h"

@@ -450,6 +450,9 @@ void Driver::execute(const ConfigureHeartbeat& effect) {
 void Driver::execute(const ConfigureRenewer& effect) {
   if (ports_.heartbeat != nullptr) ports_.heartbeat->configure_renewer(effect);
 }
+void Driver::execute(const TakeCensus& effect) {
+  if (ports_.censuses != nullptr) ports_.censuses->take(effect);
+}
 void Driver::execute(const RunResourceAgent& effect) {
   if (ports_.resources != nullptr) ports_.resources->run(effect);
 }
@@ -515,6 +518,12 @@ void Driver::execute(const WatchDisks& effect) {
 }
 void Driver::execute(const UnwatchDisks& effect) {
   if (ports_.disks != nullptr) ports_.disks->unwatch(effect);
+}
+void Driver::execute(const WatchNfsClient& effect) {
+  if (ports_.disks != nullptr) ports_.disks->watch_nfs(effect);
+}
+void Driver::execute(const ReleaseNfsOwner& effect) {
+  if (ports_.disks != nullptr) ports_.disks->release_nfs(effect);
 }
 void Driver::execute(const ReleaseLocks& effect) {
   if (ports_.disks != nullptr) ports_.disks->release(effect);

@@ -17,6 +17,7 @@
 
 #include "clusterd/engine/controller.h"
 #include "clusterd/ports/backups.h"
+#include "clusterd/ports/censuses.h"
 #include "clusterd/ports/control.h"
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/event_sink.h"
@@ -65,6 +66,7 @@ struct DriverPorts {
   Mirrors* mirrors = nullptr;           // nullptr: no mirror can be used
   Volumes* volumes = nullptr;           // nullptr: no volume job ends, and no storage responds
   SatelliteLinks* links = nullptr;      // nullptr: this voter relays for no satellite
+  Censuses* censuses = nullptr;         // nullptr: no node replies to a census
 };
 
 // Work for another thread. It returns what remains to be done on the main loop's thread.
@@ -231,10 +233,13 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const CloseWatchdog& effect);
   void execute(const ConfigureHeartbeat& effect);
   void execute(const ConfigureRenewer& effect);
+  void execute(const TakeCensus& effect);
   void execute(const SetLoadInterval& effect);
   void execute(const WatchDisks& effect);
   void execute(const UnwatchDisks& effect);
   void execute(const ReleaseLocks& effect);
+  void execute(const WatchNfsClient& effect);
+  void execute(const ReleaseNfsOwner& effect);
   void execute(const CheckResources& effect);
   void execute(const RunResourceAgent& effect);
   void execute(const WatchMirror& effect);

@@ -83,6 +83,7 @@ void sanitize(DiskStatuses& disks) {
   DiskStatuses clean;
   for (auto& [name, disk] : disks) {
     sanitize(disk.problem);
+    disk.nfs_server = sanitize_line(disk.nfs_server, kMaxNfsText);
     if (disk.client) {
       disk.client->address = sanitize_line(disk.client->address, limits::kName);
       sanitize(disk.client->disk.name);
@@ -93,7 +94,24 @@ void sanitize(DiskStatuses& disks) {
   disks = std::move(clean);
 }
 
+// An owner contains the host name. A changed one would release nothing, so it counts as unknown.
+void sanitize(std::vector<NfsMount>& mounts) {
+  for (NfsMount& mount : mounts) {
+    mount.server = sanitize_line(mount.server, kMaxNfsText);
+    if (sanitize_line(mount.owner, kMaxNfsText) == mount.owner) continue;
+    mount.owner.clear();
+    if (mount.obstacle == NfsObstacle::none) mount.obstacle = NfsObstacle::usual_owner;
+  }
+  std::erase_if(mounts, [](const NfsMount& mount) { return mount.server.empty(); });
+  mounts.resize(std::min(mounts.size(), kMaxNfsMounts));
+}
+
 // The details can come from the guests, and the times from the other site.
+void sanitize(MirrorObserved& event) {
+  event.facts.problem = sanitize_line(event.facts.problem, kMirrorProblemLimit);
+  if (event.error) event.error = sanitize_line(*event.error, kMirrorProblemLimit);
+}
+
 void sanitize(SiteTestResult& result) {
   result.detail = sanitize_line(result.detail, kSiteDetailLimit);
   for (TestedVm& vm : result.vms) {
@@ -255,11 +273,10 @@ void sanitize(Event& event) {
           [](StorageObserved& e) { sanitize(e.problem); },
           [](ReportDisks& e) { sanitize(e.disks); },
           [](LocksReleased& e) { sanitize(e.problem); },
+          [](ReportNfsClient& e) { sanitize(e.mounts); },
+          [](NfsOwnerReleased& e) { e.status = sanitize_line(e.status, kMaxNfsText); },
           [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
-          [](MirrorObserved& e) {
-            e.facts.problem = sanitize_line(e.facts.problem, kMirrorProblemLimit);
-            if (e.error) e.error = sanitize_line(*e.error, kMirrorProblemLimit);
-          },
+          [](MirrorObserved& e) { sanitize(e); },
           [](VolumeJobProgressed& e) { e.percent = std::min(e.percent, 100U); },
           [](VolumeJobEnded& e) { e.detail = sanitize_line(e.detail, kVolumeDetailLimit); },
           [](PoolChecked& e) {

@@ -105,6 +105,7 @@ std::string Player::check(Words condition) const {
   if (first == "backup") return check_backup(condition);
   if (first == "mirror") return check_mirror(condition);
   if (first == "volume") return check_volume(condition);
+  if (first == "nfs") return check_nfs(condition);
   if (first == "snapshot") return check_disk_snapshot(condition);
   if (first == "site") return check_site(condition);
   if (first == "source") return check_source(condition);
@@ -159,6 +160,9 @@ std::string Player::check_current(const Words& condition) const {
       const Words state = {word(condition, 1), "state", word(condition, 2)};
       return state[0].starts_with("vm") ? check_report(report.vms, state)
                                         : check_report(report.nodes, state);
+    }
+    if (!report.reserve) {
+      return joined(condition, 0) == "reserve is unknown" ? "" : "the reserve is unknown";
     }
     if (condition[0] == "reserve") {
       const std::string other = report.reserve->checking ? "checking" : "insufficient";

@@ -98,6 +98,11 @@ void add_needs(VmDeclaration& vm, const std::string& list) {
   if (names.contains("bridge")) sim::add_need(vm, NeedKind::bridge);
   if (names.contains("disk")) sim::add_need(vm, NeedKind::writable_file);
   if (names.contains("definition")) sim::add_need(vm, NeedKind::definition);
+  if (names.contains("rbd")) {
+    vm.domain.devices["disk/rbd"].needs = {{NeedKind::network_disk,
+                                            "rbd:vms/" + vm.domain.uuid.str(),
+                                            {{need_detail::kWritable, "yes"}}}};
+  }
 }
 
 const VmSetters& vm_setters() {
@@ -216,7 +221,8 @@ const FactSetters& fact_setters() {
       {"machines", [](auto& facts, auto& v) { facts.machines = name_set(v); }},
       {"may_sleep", [](auto& facts, auto& v) { facts.may_sleep = v == "1"; }},
       {"margin", [](auto& facts, auto& v) { facts.margin.host = gibibytes(v); }},
-      {"arm_watchdog", [](auto& facts, auto& v) { facts.watchdog = {true, v == "1", false}; }},
+      {"arm_watchdog",
+       [](auto& facts, auto& v) { facts.watchdog = {true, v == "1", false, v == "auto"}; }},
       {"libvirt", [](auto& facts, auto& v) { facts.no_hypervisor = either(v, "no", "yes"); }},
       {"qemu",
        [](auto& facts, auto& v) {

@@ -64,6 +64,8 @@ class Player {
   void add_mirrors();
   void declare_mirror(Declarations& all, const Words& words) const;
   [[nodiscard]] std::string check_mirror(const Words& condition) const;
+  void add_nfs();
+  [[nodiscard]] std::string check_nfs(const Words& condition) const;
   void add_volumes();
   [[nodiscard]] std::string check_volume(const Words& condition) const;
   void add_disk_snapshots();

@@ -208,6 +208,12 @@ class Describer {
     }
     return text;
   }
+  std::string operator()(const ReportNfsClient& b) const {
+    return fmt::format("ReportNfsClient: {} mounts", b.mounts.size());
+  }
+  std::string operator()(const NfsOwnerReleased& b) const {
+    return "NfsOwnerReleased: " + node(b.request.dead.node) + because(b.status);
+  }
   std::string operator()(const LocksReleased& b) const {
     return "LocksReleased: " + vm(b.vm) + because(b.problem);
   }
@@ -262,6 +268,10 @@ class Describer {
   std::string operator()(const WatchdogExpired& b) const {
     return "WatchdogExpired for " + node(b.host.node) + (b.agreed ? ", agreed" : "");
   }
+  std::string operator()(const ReportCensus& b) const {
+    return fmt::format("ReportCensus: {} has {} guests", node(b.node), b.found.guests);
+  }
+  std::string operator()(const TakeCensus& e) const { return "TakeCensus of " + node(e.node); }
   std::string operator()(const FoundOff& b) const { return "FoundOff " + node(b.target.node); }
   std::string operator()(const RestoreCommandEntry& b) const {
     return "command: " + request(b.request);
@@ -555,6 +565,12 @@ class Describer {
   std::string operator()(const WatchDisks& e) const { return "watches the disks of " + vm(e.vm); }
   std::string operator()(const UnwatchDisks& e) const {
     return "stops watching the disks of " + vm(e.vm);
+  }
+  std::string operator()(const WatchNfsClient& e) const {
+    return e.usual_owner ? "chooses the usual NFS owner" : "chooses an NFS owner for each boot";
+  }
+  std::string operator()(const ReleaseNfsOwner& e) const {
+    return "releases the NFS owner of the dead boot of " + node(e.dead.node);
   }
   std::string operator()(const ReleaseLocks& e) const {
     return "removes the RBD locks of the previous run of " + vm(e.vm);

@@ -67,6 +67,7 @@ void settle_after_hang(SimCluster& cluster) {
 void Checkers::on_exit_for_storage(const SimHost& host) {
   // The log rejects the entry of a daemon that has only just thawed and is about to report.
   if (view_of_(host.id).responsive_for < seconds(5)) return;
+  if (host.has_spare_copy) return;  // M9
   const SimTime now = env_.queue.now();
   const SimTime gap = SimTime(kHeartbeatTimeout) / 2;
   if (now - host.heartbeat_at < gap) {

@@ -74,9 +74,11 @@ struct ApplyConfiguration {
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
   std::set<std::string> confirmed_removals = {};  // see Removal::name
   bool from_point = false;                        // see ChangeConfiguration
+  bool existed = false;                           // likewise
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to,
-                  s.confirmed_removals, s.from_point);
+                  s.confirmed_removals, s.from_point, s.existed);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 9; }
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -270,6 +272,7 @@ extern template class LargeVariant<ControlRequestTypes>;
   change.deletions = apply.deletions;
   change.force_vms = apply.force_vms;
   change.from_point = apply.from_point;
+  change.existed = apply.existed || apply.rollback_to.has_value();
   if (!apply.dry_run) change.confirmed_removals = apply.confirmed_removals;
   return change;
 }

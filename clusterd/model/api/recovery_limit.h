@@ -20,9 +20,10 @@ enum class LimitCause : std::uint8_t {
   disarmed,             // automatic action is suspended (R28)
   search_limit,         // there were too many sets of nodes to evaluate
   silent_satellites,    // so many satellites are silent that no node is fenced (R41)
+  no_heartbeat,         // a VM would stay on a node that has lost its storage (R38)
 };
 constexpr LimitCause enum_last(LimitCause) {
-  return LimitCause::silent_satellites;
+  return LimitCause::no_heartbeat;
 }
 
 // The stable names of a cause in JSON and metrics (docs/reference/api.md).
@@ -53,6 +54,8 @@ struct LimitNames {
       return {"fencing", "fences_per_hour"};
     case LimitCause::silent_satellites:
       return {"fencing", "silent_satellites"};
+    case LimitCause::no_heartbeat:
+      return {"fencing", "no_heartbeat"};
     case LimitCause::disarmed:
       return {"disarmed", "disarmed"};
     case LimitCause::search_limit:

@@ -367,7 +367,8 @@ struct VmReport {
     std::optional<Duration> lock_lease = Duration(0);
     std::vector<Notice> io_problems;
     std::vector<Notice> lock_problems;
-    CLUSTERD_FIELDS(s.lock_lease, s.io_problems, s.lock_problems);
+    std::vector<Notice> nfs_locks{};  // whether they would be released, or remain for the lease
+    CLUSTERD_FIELDS(s.lock_lease, s.io_problems, s.lock_problems, s.nfs_locks);
   };
   Disks disks{};
   std::optional<ReadinessReport> readiness{};  // nullopt if the VM needs nothing that is checked
@@ -556,6 +557,7 @@ struct ForecastReport {
   std::vector<MigrationReport> migrations;  // the live migrations among the actions, in order
   std::vector<ViolationReport> violations;  // that would remain after all actions
   std::vector<std::string> power_loss{};    // as in ReserveReport, for the failed nodes
+  std::vector<Notice> nfs_locks{};          // as in VmReport::Disks, for the recovered VMs
 };
 
 // Why a migration is recommended: to follow the VM's node preference, to vacate a spare node, to

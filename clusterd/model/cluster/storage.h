@@ -4,12 +4,14 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
@@ -19,7 +21,7 @@ inline constexpr std::string_view kAutomaticHeartbeat = ".clusterd-heartbeat-";
 inline constexpr std::size_t kMaxSharedFileSystems = 64;  // each needs a thread on every node
 
 // Returns whether this name of a storage is the mount point of a SharedFileSystem. Any other name
-// is declared in `storage_heartbeats`.
+// is that of a BlockStorage, or is declared in `storage_heartbeats`.
 [[nodiscard]] inline bool is_automatic_storage(std::string_view name) {
   return name.starts_with('/');
 }
@@ -31,6 +33,15 @@ struct SharedFileSystem {
 
   CLUSTERD_FIELDS(s.directory, s.nodes);
   friend bool operator==(const SharedFileSystem&, const SharedFileSystem&) = default;
+};
+
+// An RBD pool or a declared `luns` storage in which VMs have disks (config/block_heartbeats.h).
+struct BlockStorage {
+  std::optional<Need> rbd;  // a disk in the pool, whose credentials the heartbeats use
+  FlatSet<NodeId> nodes;    // that have found one of the disks during their last known boot
+
+  CLUSTERD_FIELDS(s.rbd, s.nodes);
+  friend bool operator==(const BlockStorage&, const BlockStorage&) = default;
 };
 
 // The cluster's view of a node, which determines what a heartbeat from that node means (R26).
@@ -100,8 +111,9 @@ struct StorageObserved {
 struct WatchedStorage {
   std::string path;                     // a device or file, with the same path on all nodes
   FlatMap<NodeId, WatchedPeer> others;  // the other nodes that write heartbeats there
+  std::optional<Need> rbd{};            // see BlockStorage; `path` then names an image
 
-  CLUSTERD_FIELDS(s.path, s.others);
+  CLUSTERD_FIELDS(s.path, s.others, s.rbd);
   friend bool operator==(const WatchedStorage&, const WatchedStorage&) = default;
 };
 

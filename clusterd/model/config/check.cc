@@ -164,6 +164,25 @@ class Checker {
     }
   }
 
+  // `owners` has the storage of each heartbeat device that was seen so far.
+  void check_heartbeat_lun(const std::string& name, const StoragePool& pool,
+                           std::map<std::string, std::string>& owners) {
+    const std::string path = "storage." + name + ".heartbeat";
+    const Need device{NeedKind::writable_device, pool.heartbeat};
+    const auto [owner, is_first] = owners.emplace(pool.heartbeat, name);
+    if (pool.luns.empty()) {
+      error(path, notice::config_heartbeat_without_luns());
+    } else if (config_.cluster.storage_heartbeats.contains(name)) {
+      error(path, notice::config_heartbeat_declared_twice(name));
+    } else if (!is_first) {
+      error(path, notice::config_heartbeat_path_in_use(owner->second));
+    }
+    for (const auto& [other, unused] : config_.storage) {
+      if (!is_in_storage(config_, device, other)) continue;
+      error(path, notice::config_heartbeat_is_lun(other));
+    }
+  }
+
   void check_heartbeats() {
     std::map<std::string, std::string> owners;
     for (const auto& [name, file] : config_.cluster.storage_heartbeats) {
@@ -176,6 +195,9 @@ class Checker {
                                        });
       if (nodes >= 2 || purpose_ == Purpose::plan) continue;
       warn(path, notice::config_heartbeat_unobserved(name, nodes));
+    }
+    for (const auto& [name, pool] : config_.storage) {
+      if (!pool.heartbeat.empty()) check_heartbeat_lun(name, pool, owners);
     }
     if (purpose_ != Purpose::apply) return;
     if (auto gap = heartbeat_gap(config_)) warn("cluster.storage_heartbeats", std::move(*gap));

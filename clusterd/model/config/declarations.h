@@ -43,9 +43,10 @@ enum class OnQuorumLoss : std::uint8_t { freeze, self_fence, automatic };
 constexpr auto yaml_values(OnQuorumLoss) {
   return schema::values_up_to<OnQuorumLoss::automatic>("freeze", "self_fence", "auto");
 }
-enum class OnDaemonDeath : std::uint8_t { alert, fence };
+// `automatic` fences only a node whose census finds no guest (R22). It needs kCensusLevel.
+enum class OnDaemonDeath : std::uint8_t { alert, fence, automatic };
 constexpr auto yaml_values(OnDaemonDeath) {
-  return schema::values_up_to<OnDaemonDeath::fence>("alert", "fence");
+  return schema::values_up_to<OnDaemonDeath::automatic>("alert", "fence", "auto");
 }
 enum class AfterFence : std::uint8_t { power_on, stay_off };
 constexpr auto yaml_values(AfterFence) {
@@ -213,7 +214,7 @@ struct ClusterSettings {
   std::uint32_t reserve_host_failures = 1;
   Admission admission = Admission::enforce;
   OnQuorumLoss on_quorum_loss = OnQuorumLoss::automatic;
-  OnDaemonDeath on_daemon_death = OnDaemonDeath::alert;
+  OnDaemonDeath on_daemon_death = OnDaemonDeath::automatic;
   Overcommit overcommit;
   std::optional<std::uint32_t> parallel_starts_per_node = 16;  // nullopt: unlimited
   std::optional<std::uint32_t> parallel_migrations_per_node = 2;

@@ -14,20 +14,16 @@
 namespace clusterd {
 namespace {
 
-bool writes_block_storage(const Configuration& config, const VmDeclaration& vm,
-                          const std::set<std::string>& block_pools) {
-  const auto is_block_storage = [&](const Need& need) {
-    const bool is_written = need.detail(need_detail::kWritable) == "yes";
-    if (need.kind == NeedKind::network_disk) return is_written;
-    if (need.kind == NeedKind::pool_volume) {
-      return is_written && block_pools.contains(need.name.substr(0, need.name.find('/')));
-    }
-    return need.kind == NeedKind::writable_device && mirror_at(config, need.name) == nullptr &&
+bool is_block_storage(const Configuration& config, const VmDeclaration& vm, const Need& need,
+                      const std::set<std::string>& block_pools) {
+  if (need.kind == NeedKind::writable_device) {
+    return !need.name.starts_with("/dev/drbd") && mirror_at(config, need.name) == nullptr &&
            path_activation(config, vm, need.name) == PathActivation::no;
-  };
-  return std::ranges::any_of(vm.domain.devices, [&](const auto& device) {
-    return std::ranges::any_of(device.second.needs, is_block_storage);
-  });
+  }
+  const bool is_block = need.kind == NeedKind::network_disk ||
+                        (need.kind == NeedKind::pool_volume &&
+                         block_pools.contains(need.name.substr(0, need.name.find('/'))));
+  return is_block && need.detail(need_detail::kWritable) == "yes";
 }
 
 bool lacks_heartbeat(const Configuration& config, const VmDeclaration& vm) {
@@ -35,21 +31,40 @@ bool lacks_heartbeat(const Configuration& config, const VmDeclaration& vm) {
   if (rules != nullptr && rules->allow.size() == 1) return false;
   const auto* required = effective_value(config, vm, &VmPolicy::requires_);
   return required == nullptr || std::ranges::none_of(*required, [&](const std::string& name) {
-           return config.cluster.storage_heartbeats.contains(name);
+           const auto provides = [&](const auto& node) {
+             return node.second.provides.contains(name);
+           };
+           return config.cluster.storage_heartbeats.contains(name) ||
+                  std::ranges::count_if(config.nodes, provides) == 1;
          });
 }
 
 }  // namespace
 
+bool needs_heartbeats(const Configuration& config) {
+  return config.nodes.size() > 1 &&
+         config.cluster.conditions.on_storage_loss != OnStorageLoss::alert;
+}
+
+const Need* HeartbeatGaps::find(const VmDeclaration& vm, const DomainFacts& domain) const {
+  for (const auto& [key, device] : domain.devices) {
+    for (const Need& need : device.needs) {
+      if (is_block_storage(config_, vm, need, block_pools_) &&
+          heartbeats_.storage_of(need).empty()) {
+        return lacks_heartbeat(config_, vm) ? &need : nullptr;
+      }
+    }
+  }
+  return nullptr;
+}
+
 std::optional<Notice> heartbeat_gap(const Configuration& config,
                                     const std::set<std::string>& block_pools) {
-  if (config.nodes.size() < 2) return std::nullopt;
-  if (config.cluster.conditions.on_storage_loss == OnStorageLoss::alert) return std::nullopt;
+  if (!needs_heartbeats(config)) return std::nullopt;
+  const HeartbeatGaps gaps(config, block_pools);
   std::vector<std::string_view> names;
   for (const auto& [name, vm] : config.vms) {
-    if (writes_block_storage(config, vm, block_pools) && lacks_heartbeat(config, vm)) {
-      names.push_back(name);
-    }
+    if (gaps.find(vm, vm.domain) != nullptr) names.push_back(name);
   }
   if (names.empty()) return std::nullopt;
   return notice::config_heartbeat_missing(abbreviated_list(std::move(names)));

@@ -4,17 +4,37 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 
 #include "clusterd/base/notice.h"
+#include "clusterd/model/config/block_heartbeats.h"
 #include "clusterd/model/config/declarations.h"
 
 namespace clusterd {
 
-// Returns a notice that names the VMs which write to a block device or a network disk, and require
-// no storage with heartbeats. Mirrors, devices that a resource agent activates, and VMs that may
-// run on only one node do not count. Returns nullopt if there is no such VM, or if
-// `on_storage_loss` is `alert`. A volume counts only if its libvirt pool is in `block_pools`,
-// because the configuration does not show a pool's type. Cannot fail.
+// Returns false if heartbeats would move no VM: with one node, or if `on_storage_loss` is `alert`.
+[[nodiscard]] bool needs_heartbeats(const Configuration& config);
+
+// Refers to the configuration, which must outlive it unchanged.
+class HeartbeatGaps {
+ public:
+  // A volume counts only if its libvirt pool is in `block_pools`, because the configuration does
+  // not show a pool's type.
+  explicit HeartbeatGaps(const Configuration& config, std::set<std::string> block_pools = {})
+      : config_(config), heartbeats_(config), block_pools_(std::move(block_pools)) {}
+
+  // Returns a block device or a network disk of `domain` that the VM writes to and that no
+  // heartbeat covers, or nullptr. DRBD, devices that a resource agent activates, and VMs that may
+  // run on only one node do not count. Cannot fail.
+  [[nodiscard]] const Need* find(const VmDeclaration& vm, const DomainFacts& domain) const;
+
+ private:
+  const Configuration& config_;
+  BlockHeartbeats heartbeats_;
+  std::set<std::string> block_pools_;
+};
+
+// Returns a notice that names the VMs with such a disk, or nullopt if there is none. Cannot fail.
 [[nodiscard]] std::optional<Notice> heartbeat_gap(const Configuration& config,
                                                   const std::set<std::string>& block_pools = {});
 

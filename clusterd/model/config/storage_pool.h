@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
@@ -41,10 +42,13 @@ struct StoragePool {
   std::map<std::string, std::string> luns{};  // the path of each block device, by its name
   std::optional<MirrorPool> mirrors{};
   std::string description{};
+  std::string heartbeat{};  // with `luns`: the device for the heartbeats (R38)
 
   CLUSTERD_KEYS(Key("directory", s.directory, as::kPath), Key("rbd", s.rbd),
                 Key("luns", s.luns, as::kPath.items(1024)), Key("mirrors", s.mirrors),
-                Key("description", s.description, as::kDescription));
+                Key("description", s.description, as::kDescription),
+                Key("heartbeat", s.heartbeat, as::kPath));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 6; }
   friend bool operator==(const StoragePool&, const StoragePool&) = default;
 };
 

@@ -33,7 +33,7 @@ enum class DiskLock : std::uint8_t {
   unidentified,  // RBD: the client of QEMU is not known, so the lock stays until Ceph's timeout
   denied,        // RBD: the Ceph user may not blocklist, so no client can remove the lock
   leased,        // NFSv4: the server removes it when the lease expires
-  permanent,     // NFSv3: it stays until the host has booted again
+  permanent,     // NFSv3: it excludes no other host, or stays until this one has booted again
 };
 constexpr DiskLock enum_last(DiskLock) {
   return DiskLock::permanent;
@@ -62,8 +62,10 @@ struct DiskStatus {
   // hung I/O cannot be detected.
   std::string problem{};
   bool local = false;  // a file on a local file system, so libvirt refuses a live migration
+  std::string nfs_server{};  // with DiskLock::leased: as in NfsMount::server
 
-  CLUSTERD_FIELDS(s.io, s.lock, s.lease, s.client, s.problem, s.local);
+  CLUSTERD_FIELDS(s.io, s.lock, s.lease, s.client, s.problem, s.local, s.nfs_server);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 6 : 7; }
   friend bool operator==(const DiskStatus&, const DiskStatus&) = default;
 };
 

@@ -48,10 +48,12 @@ struct VoteStatus {
 // the start of its daemon.
 struct WatchdogFacts {
   bool has_device = false;   // clusterd.yaml sets `watchdog_device`
-  bool chosen = false;       // it sets `arm_watchdog`
+  bool chosen = false;       // it sets `arm_watchdog: true`
   bool single_link = false;  // Corosync has only one link
+  bool automatic = false;    // it sets `arm_watchdog: auto`
 
-  CLUSTERD_FIELDS(s.has_device, s.chosen, s.single_link);
+  CLUSTERD_FIELDS(s.has_device, s.chosen, s.single_link, s.automatic);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 4; }
   friend bool operator==(const WatchdogFacts&, const WatchdogFacts&) = default;
 };
 

@@ -92,6 +92,9 @@ struct MirrorFacts {
   // How old the older stamp of the two volumes was when this daemon attached them, or found them
   // attached. It is nullopt unless both were the last that the node has recorded (M8).
   std::optional<Duration> stamp_age{};
+  // Changes whenever both volumes have completed another read. It is logged only while the other
+  // copy hangs, and is otherwise 0 (M9).
+  std::uint64_t reads = 0;
 
   [[nodiscard]] bool is_connected() const { return link >= MirrorLink::connected; }
   [[nodiscard]] bool is_syncing() const { return link >= MirrorLink::sync_source; }
@@ -103,7 +106,9 @@ struct MirrorFacts {
 
   CLUSTERD_FIELDS(s.volume, s.disk, s.peer_disk, s.link, s.primary, s.peer_primary, s.suspended,
                   s.permit, s.configured, s.two_primaries, s.split_brain, s.verified, s.capacity,
-                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung, s.stamp_age);
+                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung, s.stamp_age,
+                  s.reads);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 20 : 21; }
   friend bool operator==(const MirrorFacts&, const MirrorFacts&) = default;
 };
 
@@ -187,6 +192,10 @@ struct MirrorCopy {
   // out that it was rolled back meanwhile (M8).
   bool is_unproven = false;
   std::optional<ClusterTime> stamped{};  // when the stamps of that attachment had been written
+  // The evidence for rule M9.
+  bool hangs = false;                    // by the last report of the node's present boot
+  ClusterTime hang_changed_at{};         // when `hangs` last changed
+  std::optional<ClusterTime> read_at{};  // when MirrorFacts::reads last advanced
 
   // Returns whether the copy must not be connected with the data that it has.
   [[nodiscard]] bool is_isolated() const {
@@ -199,7 +208,9 @@ struct MirrorCopy {
   }
 
   CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.volume_id, s.claim,
-                  s.boot, s.reporter, s.observed, s.is_unproven, s.stamped);
+                  s.boot, s.reporter, s.observed, s.is_unproven, s.stamped, s.hangs,
+                  s.hang_changed_at, s.read_at);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 11 : 14; }
   friend bool operator==(const MirrorCopy&, const MirrorCopy&) = default;
 };
 

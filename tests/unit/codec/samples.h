@@ -90,7 +90,12 @@ inline Hello sample_hello(const NodeBoot& host) {
 inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op) {
   return {
       sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}, true}),
+      sample_of(ReportNfsClient{{}, {{"192.0.2.9:2049", 2, "Linux NFSv4.2 n1"}}}),
+      sample_of(NfsOwnerReleased{{op, {NodeId(2), {}}, {"192.0.2.9:2049", 2, "Linux NFSv4.2 n2"}},
+                                 NfsOutcome::refused,
+                                 "NFS4ERR_CLID_INUSE"}),
       sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}),
+      sample_of(ReportCensus{NodeId(2), ClusterTime{5000}, {1, {VmId{}}, {}, true, false}}),
       sample_of(CancelTaskEntry{{op, 1}, 9, "root"}),
       sample_of(CredentialCommandEntry{
           {"ci", {CredentialKind::token, {Role::operator_, {{"team", {"shop"}}}}, "0f"}}, 9}),

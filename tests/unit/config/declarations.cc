@@ -701,6 +701,7 @@ TEST_CASE("reference: the tables of configuration keys are up to date") {
   // These keys have custom readers.
   std::map<std::string, KeyCells> keys = {{"vms.health.preset", {}},
                                           {"settings.virt_type", {}},
+                                          {"settings.arm_watchdog", {}},
                                           {"settings.web_config", {}},
                                           {"settings.web_proxy_secret_file", {}},
                                           {"settings.alert_token_file", {}}};

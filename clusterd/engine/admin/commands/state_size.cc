@@ -7,6 +7,7 @@
 #include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/nfs/nfs_owners.h"
 #include "clusterd/engine/vm/readiness/uplinks.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
@@ -276,6 +277,10 @@ std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& d
   std::size_t size = nodes * (kRunFailureDetail + 32 * (kMaxRunFailures + 1));
   size += config.vms.size() * (kGuestAllowance + 2 * kRecoveryAllowance + readiness);
   size += declared.probes * sizeof(Digest) + declared.networks * (sizeof(Digest) + 2 * node_set);
+  // NfsState, and the server of two disks of each VM.
+  constexpr std::size_t kNfsAllowance = 2 * kMaxNfsText + 96;
+  size += (nodes * kMaxNfsMounts + kMaxNfsReleases + kMaxNfsReplies) * kNfsAllowance;
+  size += config.vms.size() * 48;
   if (config.repositories.empty()) return size;
   return size + (config.vms.size() + kQueuedJobLimit + kEndedTaskLimit) * kBackupAllowance;
 }

@@ -21,6 +21,7 @@
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
+#include "clusterd/engine/vm/nfs/nfs_status.h"
 #include "clusterd/engine/vm/resources/resource_status.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/backup_status.h"
@@ -32,6 +33,7 @@
 #include "clusterd/notices/replica.h"
 #include "clusterd/notices/run_failures.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/watchdog.h"
 
 namespace clusterd {
 namespace {
@@ -115,7 +117,8 @@ void add_node_alarms(const ClusterState& state, const LocalView& local, const No
   if (!listed.empty()) alarms.push_back(notice::alarm_node_renamed(node.name, listed));
   if (node.degraded) alarms.push_back(notice::alarm_node_degraded(node.name));
   const auto& watchdog = node.watchdog;
-  if (watchdog && !watchdog->armed) {
+  // A missing second level is no alarm. The reserve reports what depends on it.
+  if (watchdog && !watchdog->armed && watchdog->problem != notice::watchdog_awaits_second_path) {
     alarms.push_back(notice::alarm_watchdog_not_armed(node.name, watchdog->problem));
   }
   if (needs_fencing(state, node) && lacks_fence_device(node)) {
@@ -213,7 +216,8 @@ void add_reserve_alarms(const StatusReport& report, bool awaits_devices, Alarms&
     return !awaits_devices || limit.cause != LimitCause::no_fence_method;
   };
   if (const LimitReport& limit = report.reserve->limit;
-      report.reserve->tolerated < report.reserve->required && is_certain(limit)) {
+      report.reserve->tolerated < report.reserve->required && is_certain(limit) &&
+      limit.cause != LimitCause::no_heartbeat) {  // which has its own alarm
     alarms.push_back(notice::alarm_reserve_insufficient(names_of(limit.cause).code, limit.reason));
   }
   for (const ReserveReport::Domain& one : report.reserve->domains) {
@@ -387,6 +391,7 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
   Alarms& alarms = report.alarms;
   // A node that was shut down on purpose is a problem only if the cluster misses it.
   const bool lacks_reserve = report.armed && report.reserve && !report.reserve->ok &&
+                             report.reserve->limit.cause != LimitCause::no_heartbeat &&
                              report.reserve->limit.cause != LimitCause::no_fence_method;
   for (const NodeReport& node : report.nodes) {
     if (node.state == NodeStatus::dead) alarms.push_back(notice::alarm_node_dead(node.name));
@@ -432,6 +437,7 @@ void report_alarms(const ClusterState& state, const LocalView& local,
   report_storage_alarms(state, report);
   report_definition_alarms(report);
   report_disk_alarms(report);
+  report_nfs_alarms(state, now, alarms);
   report_resources(state, report);
   for (const MirrorReport& mirror : report.mirrors) {
     if (report.synced) report_mirror_alarms(state, mirror, now, alarms);
