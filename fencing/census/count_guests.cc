@@ -3,6 +3,8 @@
 #include <fcntl.h>
 
 #include <cerrno>
+#include <filesystem>
+#include <fstream>
 #include <pugixml.hpp>
 #include <set>
 #include <sstream>
@@ -35,10 +37,10 @@ Result<Processes> list_processes(const std::string& proc) {
   Processes found;
   for (const std::string& pid : names.value()) {
     if (pid.front() < '0' || pid.front() > '9') continue;
-    const auto stat = read_file(proc + "/" + pid + "/stat");  // "4036 (NAME) S 1 ..."
-    if (!stat && ::access((proc + "/" + pid).c_str(), F_OK) == 0) return stat.error();
-    if (!stat || !stat.value()) continue;  // it has ended
-    const std::string& text = *stat.value();
+    const std::filesystem::path folder = std::filesystem::path(proc) / pid;
+    std::string text;  // "4036 (NAME) S 1 ..."; procfs reports no size, which read_file() needs
+    std::getline(std::ifstream(folder / "stat"), text, '\0');
+    if (text.empty() && ::access(folder.c_str(), F_OK) != 0) continue;  // it has ended
     const std::size_t begin = text.find('(') + 1;
     const std::size_t end = text.rfind(')');
     std::istringstream fields(text.substr(end + 1));

@@ -3,6 +3,7 @@
 #include "fencing/census/count_guests.h"
 
 #include <fcntl.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
@@ -32,10 +33,10 @@ struct Host {
     std::ofstream(paths.proc + "/" + pid + "/stat")
         << pid << " (" << name << ") " << state << " 1 7 7 0 -1 " << flags << " 0 0\n";
   }
-  void domain(const std::string& state, const std::string& job = "") const {
+  void domain(const std::string& state, const std::string& job = "", int pid = 70) const {
     std::ofstream(paths.domains + "/web.xml")
-        << "<domstatus state='" << state << "' pid='70'>" << job << "<domain><uuid>" << kWeb.str()
-        << "</uuid></domain></domstatus>";
+        << "<domstatus state='" << state << "' pid='" << pid << "'>" << job << "<domain><uuid>"
+        << kWeb.str() << "</uuid></domain></domstatus>";
   }
   [[nodiscard]] Census census() const {
     const auto counted = count_guests(paths);
@@ -43,6 +44,15 @@ struct Host {
     return counted.value();
   }
 };
+
+TEST_CASE("census: the kernel's own files show whether a process exists") {
+  Host host;
+  host.paths.proc = "/proc";
+  host.domain("paused", "", ::getpid());
+  CHECK(host.census().paused == FlatSet<VmId>{kWeb});
+  host.domain("paused", "", 0);
+  CHECK(host.census().paused.empty());
+}
 
 TEST_CASE("census: a domain counts while it has a process whose guest has not crashed") {
   const Host host;
