@@ -48,7 +48,8 @@ def clang_format(root, path):
 def _compiler_flags():
     """The commands of the build do not serve, because they compile unity files with a precompiled
     header. These flags suit every file."""
-    libraries = subprocess.run(["pkg-config", "--cflags-only-I", "libxml-2.0", "fuse3", "gnutls"],
+    libraries = subprocess.run(["pkg-config", "--cflags-only-I", "libxml-2.0", "fuse3", "gnutls",
+                                "libtirpc"],
                                check=True, stdout=subprocess.PIPE, text=True).stdout
     return ["-xc++", "-std=c++20", "-I.", "-Wno-pragma-once-outside-header",
             '-DCLUSTERD_VERSION="0"', '-DCLUSTERD_SOURCE_DIR="."',
