@@ -500,6 +500,7 @@ TEST_CASE("links: in a cluster of two, the node with fewer VMs ends a minute's s
   }
   SECTION("each has the only copy of a mirror") {
     mesh.ring.has_only_copy = true;
+    mesh.run(120);  // the changed report restarts the wait of a node that is at fault
   }
   mesh.run(10);
   CHECK(mesh.leavers() == expected);
