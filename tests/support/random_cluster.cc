@@ -273,6 +273,11 @@ RandomCluster::Submission RandomCluster::plan_entry() {
       prng_.chance(100)) {
     return submit(sender, AnnounceFenceExit{FenceExitCause::stuck_start});
   }
+  for (const auto& [id, node] : state_.nodes) {
+    if (node.daemon_down_since && prng_.chance(50)) {
+      return submit(sender, ReportCensus{id, state_.time, {prng_.chance(500) ? 1U : 0U}});
+    }
+  }
   if (prng_.chance(150)) return watchdog_entry(sender);
   if (prng_.chance(50)) return submit(sender, storage_report());
   if (prng_.chance(30)) {

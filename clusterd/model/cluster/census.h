@@ -21,8 +21,8 @@ struct Census {
   std::uint32_t guests = 0;
   FlatSet<VmId> paused{};       // those of the processes that libvirt has paused
   FlatSet<VmId> powered_off{};  // the VMs that have no process because their guests have shut down
-  bool stopped = false;      // the daemon's service was stopped, so nothing tries to restart it
-  bool upgrading = false;    // packages are being installed
+  bool stopped = false;         // the daemon's service was stopped, so nothing tries to restart it
+  bool upgrading = false;       // packages are being installed
 
   CLUSTERD_FIELDS(s.guests, s.paused, s.powered_off, s.stopped, s.upgrading);
   friend bool operator==(const Census&, const Census&) = default;
