@@ -1,6 +1,6 @@
-// PathMeter measures the loss and the usable packet size of one Corosync link to one other node
-// (R37). The two daemons send each other a probe in every round, and each probe reports what its
-// sender has received. The meter counts rounds, and reads no clock.
+// PathMeter measures the loss, the delay and the usable packet size of one Corosync link to one
+// other node (R37). The two daemons send each other a probe in every round, and each probe reports
+// what its sender has received. The meter counts rounds, and reads no clock.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@ inline constexpr std::uint32_t kSmallestPacket = 576;
 enum class PathGrade : std::uint8_t {
   sound,
   narrow,    // it drops large packets, but works with a lower MTU
-  unusable,  // it loses packets, or drops even those of kSmallestPacket bytes
+  unusable,  // it loses or delays packets, or drops even those of kSmallestPacket bytes
 };
 
 struct PathQuality {
@@ -31,10 +31,17 @@ struct PathQuality {
   // Set if packets of the interface's MTU are dropped: the largest size that arrives, or 0.
   std::optional<std::uint32_t> size_limit{};
 
-  [[nodiscard]] PathGrade grade() const;
-  // Returns whether the link is unusable at this moment, and not only by its history.
+  // Returns whether the link drops packets at this moment, and not only by its history.
   [[nodiscard]] bool is_failing() const;
   CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
+};
+
+// Adds the delay, which no probe reports, because both ends measure the same round trip.
+struct PathResult : PathQuality {
+  bool slow = false;      // stays set until the link has not been delaying for 128 rounds
+  bool delaying = false;  // it has delayed the latest 12 confirmations
+
+  [[nodiscard]] PathGrade grade() const;
 };
 
 // Maps each node that must stay out of the ring to a remaining node that it cannot reach.
@@ -100,10 +107,11 @@ class PathMeter {
   // Returns whether no recent probe was lost or late, in either direction.
   [[nodiscard]] bool is_steady() const;
   // Returns the worse of both directions. While the link does not respond, the last result remains.
-  [[nodiscard]] PathQuality quality() const;
+  [[nodiscard]] PathResult quality() const;
 
  private:
   void count_gap(std::uint64_t lost);
+  void time_echo();
   void take_echo(std::optional<std::uint32_t> size);
 
   std::uint64_t session_;
@@ -112,7 +120,7 @@ class PathMeter {
   std::optional<std::uint64_t> responded_in_;  // the round
   std::uint64_t excused_until_ = 0;
   std::uint64_t delayed_in_ = 0;  // the latest round in which a confirmation was overdue
-  PathQuality own_;               // the loss of incoming packets, and the size of outgoing ones
+  PathResult own_;                // the loss of incoming packets, and the size of outgoing ones
   PathQuality theirs_;
 
   // What has arrived.
@@ -123,6 +131,8 @@ class PathMeter {
 
   // What the other node has received.
   std::uint64_t echoed_round_ = 0;
+  std::uint64_t late_echoes_ = 0;           // consecutive
+  std::uint64_t slow_until_ = 0;            // the round
   std::deque<std::uint32_t> small_echoes_;  // the latest consecutive ones below mtu_
   std::uint32_t full_echoes_ = 0;           // consecutive
 };
