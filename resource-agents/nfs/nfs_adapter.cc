@@ -182,14 +182,14 @@ NfsAdapter::NfsAdapter(NfsOptions options, Sink<DisksEvent>& sink)
 
 NfsAdapter::~NfsAdapter() {
   shared_->close();
+  if (watcher_.joinable()) watcher_.join();  // it uses only local files
 }
 
 void NfsAdapter::watch(const WatchNfsClient& request) {
   shared_->set_request(request);
-  if (is_watching_) return;
+  if (watcher_.joinable()) return;
   try {
-    start_thread_without_signals([shared = shared_] { shared->watch_until_closed(); }).detach();
-    is_watching_ = true;
+    watcher_ = start_thread_without_signals([shared = shared_] { shared->watch_until_closed(); });
   } catch (const std::system_error& error) {
     shared_->warn(std::string("Cannot watch the NFS mounts: ") + error.what());
   }

@@ -5,6 +5,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <thread>
 
 #include "clusterd/os/child_process.h"
 #include "clusterd/ports/disks.h"
@@ -24,7 +25,7 @@ struct NfsOptions {
 class NfsAdapter {
  public:
   NfsAdapter(NfsOptions options, Sink<DisksEvent>& sink);
-  // Posts no event after it returns. Its threads end by themselves.
+  // Posts no event and writes no file after it returns. A release in progress ends by itself.
   ~NfsAdapter();
   NfsAdapter(const NfsAdapter&) = delete;
   NfsAdapter& operator=(const NfsAdapter&) = delete;
@@ -36,7 +37,7 @@ class NfsAdapter {
  private:
   class Shared;
   std::shared_ptr<Shared> shared_;
-  bool is_watching_ = false;
+  std::thread watcher_;
 };
 
 }  // namespace clusterd::nfs
