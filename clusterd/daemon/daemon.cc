@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cmath>
 #include <csignal>
 #include <map>
@@ -45,6 +44,7 @@
 #include "clusterd/daemon/satellite_service.h"
 #include "clusterd/daemon/sensor_watch.h"
 #include "clusterd/daemon/space_watch.h"
+#include "clusterd/daemon/split_rank.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/vm_data_workers.h"
 #include "clusterd/daemon/web_frontend.h"
@@ -139,7 +139,7 @@ class Daemon {
   bool unwritable_ = false;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
   std::vector<Notice> link_alarms_;
-  std::optional<bool> yields_split_;  // as last published
+  SplitRank split_rank_{settings_.run_dir};
   struct WatchedHost {
     const bool can_sleep = host::may_sleep();  // as reported to the other nodes
     bool runs_pacemaker = false;
@@ -450,19 +450,9 @@ void Daemon::keep_configuration(const ClusterState& state) {
   if (versions_->update(state)) audit_->set_configuration(state.config);
 }
 
-// The heuristic of a quorum device tests this file when the ring splits
-// (docs/design/fencing.md#two-hosts).
 void Daemon::publish_split_rank(const ClusterState& state) {
-  const bool yields = yields_split(state, driver_->controller().self().node) ||
-                      (link_guard_ && link_guard_->has_left());
-  if (std::exchange(yields_split_, yields) == yields) return;
-  const std::string path = settings_.run_dir + "/" + corosync::kYieldFile;
-  Status done = ok_status();
-  if (yields) {
-    done = publish_file(path, path + ".new", "");
-  } else if (::unlink(path.c_str()) != 0 && errno != ENOENT) {
-    done = Error{"cannot remove " + path};
-  }
+  const Status done = split_rank_.publish(state, driver_->controller().self().node,
+                                          link_guard_ && link_guard_->has_left());
   if (done) return;
   log(qb::LogLevel::warning,
       "A quorum device may favor the stale copy of a mirror: " + done.error().message);
