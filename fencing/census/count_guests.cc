@@ -9,6 +9,7 @@
 #include <set>
 #include <sstream>
 #include <string_view>
+#include <system_error>
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/tool.h"
@@ -40,7 +41,8 @@ Result<Processes> list_processes(const std::string& proc) {
     const std::filesystem::path folder = std::filesystem::path(proc) / pid;
     std::string text;  // "4036 (NAME) S 1 ..."; procfs reports no size, which read_file() needs
     std::getline(std::ifstream(folder / "stat"), text, '\0');
-    if (text.empty() && ::access(folder.c_str(), F_OK) != 0) continue;  // it has ended
+    const bool is_unreachable = text.empty() && ::access(folder.c_str(), F_OK) != 0;
+    if (is_unreachable && errno == ENOENT) continue;  // it has ended
     const std::size_t begin = text.find('(') + 1;
     const std::size_t end = text.rfind(')');
     std::istringstream fields(text.substr(end + 1));
@@ -53,6 +55,12 @@ Result<Processes> list_processes(const std::string& proc) {
     if (state == 'Z' || (flags & kKernelThread) != 0) continue;
     found.all.insert(pid);
     if (is_emulator(text.substr(begin, end - begin))) found.qemu.insert(pid);
+  }
+  // A drop-in could hide QEMU. ProtectProc= then hides init too, and PrivatePIDs= makes this
+  // process the first one.
+  std::error_code no_link;
+  if (!found.all.contains("1") || std::filesystem::read_symlink(proc + "/self", no_link) == "1") {
+    return Error{"the other processes of the host are hidden in " + proc};
   }
   return found;
 }

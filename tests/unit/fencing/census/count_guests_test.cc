@@ -110,6 +110,16 @@ TEST_CASE("census: there is none if a guest could be overlooked") {
   SECTION("the processes cannot be listed") {
     host.paths.proc += "/missing";
   }
+  SECTION("the processes of other users are hidden") {
+    std::filesystem::remove_all(host.paths.proc + "/1");
+    host.process("9", "clusterd-heartb");
+  }
+  SECTION("the census has a PID namespace of its own") {
+    std::filesystem::create_symlink("1", host.paths.proc + "/self");
+  }
+  SECTION("a process is listed, but cannot be read") {
+    std::filesystem::create_symlink("70", host.paths.proc + "/70");  // root cannot follow a loop
+  }
   CHECK_FALSE(count_guests(host.paths));
 }
 
