@@ -26,6 +26,7 @@ MAJORITY = ["n1", "n2", "n3"]
 MINORITY = ["n4", "n5", "n6"]
 HOMES = {"vm1": "n4", "vm2": "n1"}
 DEADLINE = 60.0
+ATTEMPTS = 5
 
 # The keys whose values are conclusions about the present, and the lists of records that have them
 # too. A job that was running remains so, as a last known value.
@@ -48,12 +49,23 @@ class Answers:
     stream: str
 
 
+def fetch(node, path):
+    """Repeats a request that a stall of the machine has spoiled. curl waits only a second for the
+    event stream, and the web server only two for the daemon's main loop."""
+    for _ in range(ATTEMPTS - 1):
+        answer = queries.http_get(node, path)
+        if answer.text and "the daemon on this node does not respond" not in answer.text:
+            return answer
+        time.sleep(1.0)
+    return queries.http_get(node, path)
+
+
 def ask(node, lines, paths, pages):
     documents = {line: queries.run_command(node, f"--json {line}") for line in lines}
-    documents |= {path: queries.http_get(node, path) for path in paths}
+    documents |= {path: fetch(node, path) for path in paths}
     stream = documents.pop(queries.STREAM).text
     return Answers({line: queries.run_command(node, line) for line in lines}, documents,
-                   {page: queries.http_get(node, page) for page in pages}, stream)
+                   {page: fetch(node, page) for page in pages}, stream)
 
 
 def leaves(value, path=()):
@@ -175,7 +187,13 @@ def split(cluster):
     """Returns the time at which the last backup that the minority knows of is overdue."""
     # The fence of n4 would wait for that of a satellite that is lost at the same time.
     cluster.partition([*MAJORITY, "n6"], ["n4", "n5"])
-    deadline = backup_of_vm1(cluster, "n1")["deadline"]
+    deadline = None
+
+    def has_deadline():  # n1 reports none while its view changes
+        nonlocal deadline
+        deadline = backup_of_vm1(cluster, "n1")["deadline"]
+        return deadline
+    wait_until(has_deadline, DEADLINE, "n1 reports the deadline of the next backup")
     view.wait_vms(cluster, "n1", {"vm1": "n2"}, DEADLINE)
     view.wait_online(cluster, [*MAJORITY, "n6"])
     cluster.bmc("n6").stop()

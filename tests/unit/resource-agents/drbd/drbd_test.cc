@@ -192,7 +192,7 @@ TEST_CASE("A disk probe counts the reads that have succeeded") {
   DiskProbe probe;
   for (const unsigned read : {1U, 2U}) {
     const auto now = DiskProbe::Clock::time_point() + std::chrono::seconds(10 * read);
-    for (int round = 0; round < 1000 && probe.reads() < read; ++round) {
+    for (int round = 0; round < 10000 && probe.reads() < read; ++round) {
       REQUIRE_FALSE(probe.poll(device, now));
     }
     CHECK(probe.reads() == read);

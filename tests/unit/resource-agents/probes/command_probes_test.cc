@@ -196,9 +196,9 @@ TEST_CASE("probes: exec fails if the agent is unresponsive, and is unknown if it
 }
 
 TEST_CASE("probes: an exec that a freeze interrupts is neither reported nor run twice") {
+  bool thaw = false;
   GuestBench bench;
   bench.guest.runs_on = true;
-  bool thaw = false;
   bench.agent.on_command = [&](VmId,
                                const nlohmann::json& sent) -> libvirt::AgentReply<std::string> {
     if (sent.at("execute") != "guest-exec" && !thaw) return frozen();
@@ -425,8 +425,8 @@ TEST_CASE("probes: only two pings that can merely raise an alarm wait for hung a
 }
 
 TEST_CASE("probes: a command runs in a guest that is not watched") {
-  GuestBench bench;
   std::atomic<int> succeeded = 0;
+  GuestBench bench;
   bench.sink.on_post = [&](const ProberEvent& event) {
     const auto* ended = std::get_if<GuestCommandEnded>(&event);
     if (ended != nullptr && ended->ok && ended->vm == vm(1)) ++succeeded;

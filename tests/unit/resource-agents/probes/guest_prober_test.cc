@@ -24,7 +24,8 @@ constexpr auto kBusy = CheckOutcome::busy;
 
 using Outcomes = std::vector<CheckOutcome>;
 
-// Scripts the agent's reply and the I/O counters for each ping. The last entries repeat.
+// Scripts the agent's reply and the I/O counters for each ping. The last entries repeat. It must
+// outlive the prober, which keeps pinging.
 struct AgentScript {
   std::vector<AgentReply<AgentAlive>> pings;
   std::vector<GuestIoCounters> outputs;
@@ -61,8 +62,8 @@ TEST_CASE("probes: every failure is reported, but only the first of consecutive 
 }
 
 TEST_CASE("probes: a guest that writes or sends between two failed pings is busy, not dead") {
-  Bench bench;
   AgentScript replies;
+  Bench bench;
   replies.pings = {unresponsive()};
   replies.outputs = {{10, 5}, {10, 5}, {11, 5}, {11, 5}, {11, 6}, {11, std::nullopt}, {9, 9}};
   replies.play(bench.agent);
@@ -76,8 +77,8 @@ TEST_CASE("probes: a guest that writes or sends between two failed pings is busy
 }
 
 TEST_CASE("probes: I/O from before the agent's last reply does not count as activity") {
-  Bench bench;
   AgentScript replies;
+  Bench bench;
   replies.pings = {unresponsive(), AgentAlive{}, unresponsive(), unresponsive()};
   replies.outputs = {{5, 5}, {7, 7}, {9, 9}};
   replies.play(bench.agent);
@@ -97,8 +98,8 @@ TEST_CASE("probes: without I/O counters, an unresponsive agent is a failure") {
 }
 
 TEST_CASE("probes: a frozen guest and an unreachable libvirt are counted but not reported") {
-  Bench bench;
   bool turn = false;
+  Bench bench;
   bench.agent.on_ping = [&turn](VmId) {
     turn = !turn;
     return turn ? frozen() : not_sent();
@@ -113,11 +114,11 @@ TEST_CASE("probes: a frozen guest and an unreachable libvirt are counted but not
 }
 
 TEST_CASE("probes: a timeout during a stall of the prober is not reported, and is retried") {
-  Bench bench;
   Server server([](int fd) { wait_for_close(fd); });
-  // The sink stalls the prober's thread once, while the second guest's probe is in progress.
   std::atomic<bool> stalled{false};
   std::atomic<int> attempts_at_first_failure{0};
+  Bench bench;
+  // The sink stalls the prober's thread once, while the second guest's probe is in progress.
   bench.sink.on_post = [&](const ProberEvent& event) {
     if (!std::holds_alternative<GuestChecked>(event)) return;
     const auto& checked = std::get<GuestChecked>(event);

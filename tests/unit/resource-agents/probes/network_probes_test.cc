@@ -242,8 +242,8 @@ TEST_CASE("probes: a heartbeat fails if the server sends nothing") {
 
 TEST_CASE("probes: the address is queried once, and again after a failure") {
   Server server(nullptr);
-  Bench bench;
   std::string address = "127.0.0.1";
+  Bench bench;
   bench.agent.on_addresses = [&address](VmId) {
     return std::vector<std::string>{address, "192.0.2.1"};
   };
