@@ -83,7 +83,7 @@ CLUSTERD_NOTICE(locks_files, (vms, manager),
                 "all hosts if the file system supports POSIX locks across hosts, but not on NFSv3");
 CLUSTERD_NOTICE(locks_nfs_released, (server),
                 "If this host fails, another node asks the NFS server {server} to release its "
-                "locks, so a failover need not wait for the lease");
+                "locks. If the server accepts, a failover need not wait for the lease");
 CLUSTERD_NOTICE(locks_nfs_leased, (server, cause),
                 "If this host fails, its VMs wait until its lease on the NFS server {server} has "
                 "expired, because {cause}");

@@ -15,11 +15,12 @@ CLUSTERD_NOTICE(nfs_owner_kept, (node),
 
 // Forecasts.
 CLUSTERD_NOTICE(nfs_locks_released, (node, server),
-                "After a failure of {node}, its locks on the NFS server {server} are released at "
-                "once");
+                "After a failure of {node}, its locks on the NFS server {server} are released as "
+                "soon as it is fenced");
 CLUSTERD_NOTICE(nfs_locks_released_untried, (node, server),
-                "After a failure of {node}, its locks on the NFS server {server} are released at "
-                "once, unless that server refuses; it has not been asked yet");
+                "After a failure of {node}, the NFS server {server} is asked to release its locks. "
+                "The predicted downtime includes the lease until a fence or a drill has shown that "
+                "the server accepts");
 CLUSTERD_NOTICE(nfs_locks_expire, (node, server, lease, reason),
                 "After a failure of {node}, its locks on the NFS server {server} remain for the "
                 "lease of {lease}: {reason}");

@@ -26,12 +26,26 @@ void cancel_releases_of_used_owners(NfsState& nfs) {
   });
 }
 
+// A server also accepts an owner that it no longer knows: after an unmount, or after a lease, which
+// may end during a reboot. Only the release of another boot shows what the server does.
+bool has_died_with_its_mounts(const ClusterState& state, const NodeBoot& dead) {
+  const auto node = state.nodes.find(dead.node);
+  if (node == state.nodes.end() || node->second.stopping_boot == dead.boot) return false;
+  const auto death = node->second.dead.find(dead.boot);
+  return death != node->second.dead.end() && death->second.cause != DeathCause::new_boot;
+}
+
 void remember_reply(ClusterState& state, const NfsOwnerReleased& result) {
   auto& replies = state.nfs.replies;
   NfsReply& reply = replies[result.request.mount.server];
   // A renamed host has logged several owners, and a server accepts those that it does not know.
   if (reply.refused && reply.dead == result.request.dead) return;
-  reply = {result.outcome == NfsOutcome::refused, result.status, result.request.dead, state.time};
+  const bool refused = result.outcome == NfsOutcome::refused;
+  if (refused || has_died_with_its_mounts(state, result.request.dead)) {
+    reply = {refused, result.status, result.request.dead, state.time};
+  } else if (!reply.refused) {
+    reply.at = state.time;  // `dead` stays empty until a reply has shown something
+  }
   if (replies.size() <= kMaxNfsReplies) return;
   replies.erase(std::ranges::min_element(replies, {}, [](auto& one) { return one.second.at; }));
 }
@@ -151,6 +165,12 @@ bool has_refused_recently(const ClusterState& state, const std::string& server, 
   const auto reply = state.nfs.replies.find(server);
   return reply != state.nfs.replies.end() && reply->second.refused &&
          now < reply->second.at + kNfsRefusalMemory;
+}
+
+bool has_accepted_release(const ClusterState& state, const std::string& server) {
+  const auto reply = state.nfs.replies.find(server);
+  return reply != state.nfs.replies.end() && !reply->second.refused &&
+         reply->second.dead.boot != BootId{};
 }
 
 bool awaits_nfs_release(const ClusterState& state, const VmState& vm) {

@@ -45,6 +45,10 @@ void queue_nfs_releases(ClusterState& state, const NodeBoot& dead);
 [[nodiscard]] bool has_refused_recently(const ClusterState& state, const std::string& server,
                                         ClusterTime now);
 
+// Returns whether the server has accepted the release of a boot that had died with its mounts, and
+// has refused none since.
+[[nodiscard]] bool has_accepted_release(const ClusterState& state, const std::string& server);
+
 // Returns whether a release that has not failed yet concerns a disk of the VM's last run.
 [[nodiscard]] bool awaits_nfs_release(const ClusterState& state, const VmState& vm);
 

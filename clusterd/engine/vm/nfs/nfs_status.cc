@@ -79,9 +79,8 @@ NfsLockForecast forecast_nfs_lock(const ClusterState& state, const NodeBoot& hos
   if (const auto reason = nfs_release_blocker(state, host, server, down)) {
     return {false, notice::nfs_locks_expire(node, server, disk.lease, *reason)};
   }
-  return {true, state.nfs.replies.contains(server)
-                    ? notice::nfs_locks_released(node, server)
-                    : notice::nfs_locks_released_untried(node, server)};
+  if (has_accepted_release(state, server)) return {true, notice::nfs_locks_released(node, server)};
+  return {false, notice::nfs_locks_released_untried(node, server)};
 }
 
 void report_nfs_alarms(const ClusterState& state, ClusterTime now, std::vector<Notice>& alarms) {

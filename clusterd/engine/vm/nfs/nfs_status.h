@@ -10,7 +10,7 @@ namespace clusterd {
 
 // What would happen to the lock on one NFSv4 disk.
 struct NfsLockForecast {
-  bool is_released = false;  // otherwise it remains for the lease
+  bool is_released = false;  // otherwise it remains for the lease, or may do so
   Notice text;
 };
 

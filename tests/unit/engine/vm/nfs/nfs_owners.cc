@@ -158,6 +158,20 @@ TEST_CASE_METHOD(NfsBench, "nfs owners: a second owner of the same boot does not
   CHECK(forecast() == waits_because(notice::nfs_server_refuses("STATUS")));
 }
 
+TEST_CASE_METHOD(NfsBench, "nfs owners: the release of a boot that may have unmounted is no test") {
+  const bool has_refused = GENERATE(true, false);
+  if (has_refused) nfs().replies[kServer] = {true, "STATUS", cluster.host("n2"), state().time};
+  const Notice before = forecast();
+  const ClusterTime began = state().time;
+  const bool has_shut_down = GENERATE(true, false);
+  if (has_shut_down) cluster.node_state("n3").stopping_boot = third.boot;
+  third_dies(has_shut_down ? DeathCause::found_off : DeathCause::new_boot);
+  cluster.wait(100ms);
+  server_replies(NfsOutcome::released);
+  CHECK(forecast() == before);
+  CHECK(has_released_since(state(), began) == !has_refused);
+}
+
 TEST_CASE_METHOD(NfsBench, "nfs owners: the pending releases are bounded") {
   nfs().releases.resize(kMaxNfsReleases);
   third_dies();
@@ -171,7 +185,8 @@ TEST_CASE_METHOD(NfsBench, "nfs owners: a start that overlaps a release is repea
   cluster.wait(100ms);
   const bool released = GENERATE(true, false);
   server_replies(released ? NfsOutcome::released : NfsOutcome::refused);
-  record_start_failure(state(), web_state(), start, StartError::image_locked, "");
+  static_cast<void>(
+      record_start_failure(state(), web_state(), start, StartError::image_locked, ""));
   CHECK((delaying_failure(state(), web_state(), n1, cluster_now()) == nullptr) == released);
 }
 
@@ -208,6 +223,9 @@ TEST_CASE_METHOD(NfsBench, "nfs owners: a refusal brings back the usual owner fo
 TEST_CASE_METHOD(NfsBench, "nfs owners: the forecast names what prevents a release") {
   cluster.must(ReportDisks{web, web_state().generation, {{"vda", on_nfs}}}, n1);
   CHECK(forecast() == notice::nfs_locks_released_untried("n1", kServer));
+  CHECK(lock_lease(state(), web) == on_nfs.lease);
+  third_dies();
+  server_replies(NfsOutcome::released);
   CHECK(lock_lease(state(), web) == Duration(0));
   CHECK(forecast({n2, n3}) == waits_because(notice::nfs_no_survivor()));
   const auto [obstacle, reason] =
