@@ -68,7 +68,9 @@ install(FILES etc/systemd/libvirtd-tls.socket.d/clusterd.conf
   DESTINATION lib/systemd/system/virtproxyd-tls.socket.d)
 install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
-install(FILES etc/modprobe.d/clusterd-nfs.conf DESTINATION lib/modprobe.d)
+# modprobe uses the first `install` rule in the order of the file names. The user's must win.
+install(FILES etc/modprobe.d/clusterd-nfs.conf DESTINATION lib/modprobe.d
+  RENAME zz-clusterd-nfs.conf)
 install(FILES etc/udev/57-clusterd.rules DESTINATION lib/udev/rules.d)
 install(FILES etc/drbd.d/clusterd.res DESTINATION /etc/drbd.d)
 # `cluster setup` edits /etc/clusterd/clusterd.yaml, so an upgrade must not offer to replace it.

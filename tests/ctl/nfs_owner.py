@@ -6,6 +6,7 @@ module.
 """
 
 import pathlib
+import re
 import shutil
 import subprocess
 import tempfile
@@ -16,6 +17,8 @@ REPLACED = ("etc", "run", "var/lib", "sys/module", "proc/fs", "usr/share", "usr/
 BOOT = pathlib.Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 SCRIPT = "usr/share/clusterd/nfs-owner"
 PARAMETER = "sys/module/nfs/parameters/nfs4_unique_id"
+RULE = re.search(r"modprobe\.d\s+RENAME (\S+)\)",
+                 (ETC.parent / "cmake/clusterd_install.cmake").read_text())[1]
 OPTION = f"nfs4_unique_id={BOOT}"
 
 
@@ -25,7 +28,7 @@ class NfsOwner(unittest.TestCase):
         for directory in REPLACED:
             (self.root / directory).mkdir(parents=True)
         shutil.copytree("/etc/alternatives", self.root / "etc/alternatives", symlinks=True)
-        shutil.copytree(ETC / "modprobe.d", self.root / "etc/modprobe.d")
+        self.write(f"etc/modprobe.d/{RULE}", (ETC / "modprobe.d/clusterd-nfs.conf").read_text())
         self.write(SCRIPT, (ETC / "setup/nfs-owner").read_text()).chmod(0o755)
         self.write("usr/sbin/modprobe", '#!/bin/sh\necho "$@"\n').chmod(0o755)
         (self.root / "modprobe").symlink_to(shutil.which("kmod"))
@@ -43,10 +46,13 @@ class NfsOwner(unittest.TestCase):
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         return done.stdout
 
+    def modprobe(self):
+        return self.run_inside(self.root / "modprobe", "--dirname", self.root,
+                               "--config", "/etc/modprobe.d", "nfs")
+
     def load(self):
         """Returns the options with which the module would be loaded."""
-        words = self.run_inside(self.root / "modprobe", "--dirname", self.root,
-                                "--config", "/etc/modprobe.d", "nfs").split()
+        words = self.modprobe().split()
         self.assertEqual(words[:2], ["--ignore-install", "nfs"])
         return words[2:]
 
@@ -64,6 +70,16 @@ class NfsOwner(unittest.TestCase):
     def test_an_initramfs_without_the_script_still_loads_the_module(self):
         (self.root / SCRIPT).unlink()
         self.assertEqual(self.load(), [])
+
+    def test_a_script_that_fails_still_loads_the_module(self):
+        script = self.write(SCRIPT, "#!/bin/sh\necho broken >&2\nexit 1\n")
+        self.assertEqual(self.load(), [])
+        script.chmod(0o644)
+        self.assertEqual(self.load(), [])
+
+    def test_the_rule_of_the_administrator_applies(self):
+        self.write("etc/modprobe.d/nfs.conf", "install nfs echo disabled\n")
+        self.assertEqual(self.modprobe(), "disabled\n")
 
     def test_the_id_of_the_administrator_applies(self):
         self.write("etc/modprobe.d/local.conf", "options nfs nfs4_unique_id=mine\n")
