@@ -262,10 +262,14 @@ std::optional<Notice> reserve_obstacle(const StatusReport& status,
   });
   if (!has_production) return std::nullopt;
   const auto limit = reserve ? std::optional(reserve->limit.reason) : std::nullopt;
-  if (may_hit_others && (!reserve || reserve->tolerated == 0)) {
+  // A drill is a crash. This limit is reported only if there is a reserve for one.
+  const bool survives_crash = reserve && reserve->limit.cause == LimitCause::no_heartbeat;
+  if (may_hit_others && !survives_crash && (!reserve || reserve->tolerated == 0)) {
     return notice::drill_identity_needs_reserve(risk.unidentified, limit);
   }
   if (risk.spends_reserve || (reserve && reserve->ok)) return std::nullopt;
+  const auto is_at_risk = [](const ReserveReport::Domain& one) { return one.limit.has_value(); };
+  if (survives_crash && std::ranges::none_of(reserve->domains, is_at_risk)) return std::nullopt;
   if (reserve && reserve->checking) return notice::drill_spends_reserve(*reserve->checking);
   return notice::drill_spends_reserve(limit);
 }

@@ -14,19 +14,42 @@
 namespace clusterd {
 namespace {
 
-bool is_block_storage(const Configuration& config, const VmDeclaration& vm, const Need& need,
-                      const std::set<std::string>& block_pools) {
+bool is_mirrored(const Configuration& config, const std::string& device) {
+  return device.starts_with("/dev/drbd") || mirror_at(config, device) != nullptr;
+}
+
+// Only the VM's node finds such a disk, so it gets no automatic heartbeat. An unknown agent, which
+// may have nothing to do with storage, is not assumed to provide a file.
+bool is_activated(const Configuration& config, const VmDeclaration& vm, const Need& need) {
   if (need.kind == NeedKind::writable_device) {
-    return !need.name.starts_with("/dev/drbd") && mirror_at(config, need.name) == nullptr &&
-           path_activation(config, vm, need.name) == PathActivation::no;
+    return path_activation(config, vm, need.name) != PathActivation::no &&
+           !is_mirrored(config, need.name);
   }
+  return need.kind == NeedKind::writable_file &&
+         path_activation(config, vm, need.name) == PathActivation::yes;
+}
+
+bool mounts_mirror(const Configuration& config, const VmDeclaration& vm) {
+  return std::ranges::any_of(resources_of(config, vm), [&](const std::string& name) {
+    const auto resource = config.resources.find(name);
+    if (resource == config.resources.end()) return false;
+    const auto device = resource->second.parameters.find("device");
+    return device != resource->second.parameters.end() && is_mirrored(config, device->second);
+  });
+}
+
+bool is_block_storage(const Configuration& config, const Need& need,
+                      const std::set<std::string>& block_pools) {
+  if (need.kind == NeedKind::writable_device) return !is_mirrored(config, need.name);
   const bool is_block = need.kind == NeedKind::network_disk ||
                         (need.kind == NeedKind::pool_volume &&
                          block_pools.contains(need.name.substr(0, need.name.find('/'))));
   return is_block && need.detail(need_detail::kWritable) == "yes";
 }
 
-bool lacks_heartbeat(const Configuration& config, const VmDeclaration& vm) {
+}  // namespace
+
+bool lacks_declared_heartbeat(const Configuration& config, const VmDeclaration& vm) {
   const PlacementRules* rules = effective_value(config, vm, &VmPolicy::placement);
   if (rules != nullptr && rules->allow.size() == 1) return false;
   const auto* required = effective_value(config, vm, &VmPolicy::requires_);
@@ -39,8 +62,6 @@ bool lacks_heartbeat(const Configuration& config, const VmDeclaration& vm) {
          });
 }
 
-}  // namespace
-
 bool needs_heartbeats(const Configuration& config) {
   return config.nodes.size() > 1 &&
          config.cluster.conditions.on_storage_loss != OnStorageLoss::alert;
@@ -49,10 +70,11 @@ bool needs_heartbeats(const Configuration& config) {
 const Need* HeartbeatGaps::find(const VmDeclaration& vm, const DomainFacts& domain) const {
   for (const auto& [key, device] : domain.devices) {
     for (const Need& need : device.needs) {
-      if (is_block_storage(config_, vm, need, block_pools_) &&
-          heartbeats_.storage_of(need).empty()) {
-        return lacks_heartbeat(config_, vm) ? &need : nullptr;
-      }
+      const bool is_uncovered = is_activated(config_, vm, need)
+                                    ? !mounts_mirror(config_, vm)
+                                    : is_block_storage(config_, need, block_pools_) &&
+                                          heartbeats_.storage_of(need).empty();
+      if (is_uncovered) return lacks_declared_heartbeat(config_, vm) ? &need : nullptr;
     }
   }
   return nullptr;

@@ -15,6 +15,9 @@ namespace clusterd {
 // Returns false if heartbeats would move no VM: with one node, or if `on_storage_loss` is `alert`.
 [[nodiscard]] bool needs_heartbeats(const Configuration& config);
 
+// Returns whether the VM may run on several nodes, and requires none of the `storage_heartbeats`.
+[[nodiscard]] bool lacks_declared_heartbeat(const Configuration& config, const VmDeclaration& vm);
+
 // Refers to the configuration, which must outlive it unchanged.
 class HeartbeatGaps {
  public:
@@ -23,9 +26,9 @@ class HeartbeatGaps {
   explicit HeartbeatGaps(const Configuration& config, std::set<std::string> block_pools = {})
       : config_(config), heartbeats_(config), block_pools_(std::move(block_pools)) {}
 
-  // Returns a block device or a network disk of `domain` that the VM writes to and that no
-  // heartbeat covers, or nullptr. DRBD, devices that a resource agent activates, and VMs that may
-  // run on only one node do not count. Cannot fail.
+  // Returns a block device, a network disk or an activated file of `domain` that the VM writes to
+  // and that no heartbeat covers, or nullptr. DRBD, and VMs that may run on only one node, do not
+  // count. Cannot fail.
   [[nodiscard]] const Need* find(const VmDeclaration& vm, const DomainFacts& domain) const;
 
  private:

@@ -95,7 +95,7 @@ def declare(cluster, device, directory):
     path = declarations.write(
         cluster.topology, os.path.join(cluster.topology.directory, "declarations"),
         workers=["n1"], vms_per_node=len(VMS), vm_capacity=dict.fromkeys(cluster.nodes, len(VMS)),
-        keys=dict.fromkeys(VMS, "resources: [fs]"),
+        keys=dict.fromkeys(VMS, "resources: [fs]"), settings=declarations.LOOP_DEVICES,
         hardware={vm: {"disk_xml": guests.disk_element(f"{directory}/{vm}.img")} for vm in VMS})
     with open(path, "a", encoding="ascii") as file:
         file.write(f"""

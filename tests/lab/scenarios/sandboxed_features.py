@@ -105,7 +105,8 @@ def declare(cluster):
     write_file(f"{shared}/win.xml",
                hosts.domain_xml(guest).replace(kernel, f"{hosts.SHARED}/vmlinuz"))
     write_file(f"{shared}/win.yaml", DECLARATION)
-    cluster.ctl("n1", "apply", "-f", f"{hosts.SHARED}/win.yaml")
+    # A new VM would need a heartbeat device for the storage that the agent mounts.
+    cluster.ctl("n1", "apply", "--reuse-volumes", "-f", f"{hosts.SHARED}/win.yaml")
     return guest
 
 

@@ -37,6 +37,39 @@ TEST_CASE("heartbeat gap: a VM on a LUN or on iSCSI needs a heartbeat device") {
   CHECK_FALSE(heartbeat_gap(config));
 }
 
+TEST_CASE("heartbeat gap: what a resource activates needs a heartbeat device") {
+  Configuration config;
+  config.nodes["n1"];
+  config.nodes["n2"];
+  OcfResource& resource = config.resources["data"];
+  resource.agent = "ocf:heartbeat:Filesystem";
+  resource.parameters = {{"device", "/dev/vg/db"}, {"directory", "/srv/db"}};
+  config.vms["db"].policy.resources = {"data"};
+  auto& needs = config.vms["db"].domain.devices["disk/vda"].needs;
+  needs = {{NeedKind::writable_file, "/srv/db/disk"}};
+  REQUIRE(heartbeat_gap(config) == notice::config_heartbeat_missing);
+  SECTION("unless the VM requires a storage with heartbeats") {
+    config.cluster.storage_heartbeats["san"] = "/dev/san";
+    config.vms["db"].policy.requires_ = {"san"};
+    CHECK_FALSE(heartbeat_gap(config));
+  }
+  SECTION("unless it is on DRBD") {
+    resource.parameters["device"] = "/dev/drbd0";
+    CHECK_FALSE(heartbeat_gap(config));
+  }
+  SECTION("unless the disk is elsewhere") {
+    needs = {{NeedKind::writable_file, "/srv/vms/disk"}};
+    CHECK_FALSE(heartbeat_gap(config));
+  }
+  SECTION("also with a device and any agent") {
+    needs = {{NeedKind::writable_device, "/dev/vg/db"}};
+    for (const char* agent : {"ocf:heartbeat:LVM-activate", "ocf:heartbeat:IPaddr2"}) {
+      resource.agent = agent;
+      CHECK(heartbeat_gap(config) == notice::config_heartbeat_missing);
+    }
+  }
+}
+
 TEST_CASE("heartbeat gap: a volume counts if its pool has block devices") {
   Configuration config;
   config.nodes["n1"];

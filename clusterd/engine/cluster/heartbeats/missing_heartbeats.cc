@@ -2,11 +2,13 @@
 
 #include <algorithm>
 #include <set>
+#include <utility>
 
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/model/config/heartbeat_gap.h"
+#include "clusterd/model/config/resources.h"
 #include "clusterd/notices/config.h"
 
 namespace clusterd {
@@ -53,7 +55,29 @@ bool is_in_use(const ClusterState& state, const HeartbeatGaps& present, const Vm
                              [&](const auto& one) { return one.second.needs.contains(disk); });
 }
 
-Notice missing_heartbeat(const Configuration& config, const Need& disk) {
+bool has_unwatched_pool(const ClusterState& state, const DomainFacts& domain) {
+  return std::ranges::any_of(domain.devices, [&](const auto& device) {
+    return std::ranges::any_of(device.second.needs, [&](const Need& disk) {
+      const std::string pool = rbd_storage(disk);
+      return !pool.empty() && disk.detail(need_detail::kWritable) == "yes" &&
+             !state.block_storages.contains(pool);
+    });
+  });
+}
+
+// A file system that only one node has needs no heartbeat.
+bool has_unwatched_file_system(const ClusterState& state, const VmState& vm) {
+  return vm.readiness.ready.size() >= 2 &&
+         std::ranges::any_of(vm.readiness.storage.disks, [&](const auto& disk) {
+           const std::string mount(disk.second.mount_point());
+           return is_automatic_storage(mount) && !state.shared_file_systems.contains(mount);
+         });
+}
+
+Notice missing_heartbeat(const Configuration& config, const VmDeclaration& vm, const Need& disk) {
+  if (path_activation(config, vm, disk.name) != PathActivation::no) {
+    return notice::config_network_disk_needs_heartbeat(disk.name);
+  }
   for (const auto& [name, pool] : config.storage) {
     if (!is_in_storage(config, disk, name)) continue;
     return lacks_heartbeat_lun(config, name) ? notice::config_luns_need_heartbeat(name)
@@ -66,15 +90,29 @@ Notice missing_heartbeat(const Configuration& config, const Need& disk) {
 
 }  // namespace
 
+bool has_most_rbd_pools(const ClusterState& state) {
+  const auto is_pool = [](const auto& storage) { return storage.second.rbd.has_value(); };
+  return std::cmp_equal(std::ranges::count_if(state.block_storages, is_pool),
+                        kMaxSharedFileSystems);
+}
+
 std::vector<std::string_view> vms_without_heartbeat(const ClusterState& state) {
   if (state.feature_level < 4 || !needs_heartbeats(state.config)) return {};
   const HeartbeatGaps gaps(state.config, known_block_pools(state));
+  const bool has_most_pools = has_most_rbd_pools(state);
+  const bool has_most_file_systems = state.config.cluster.automatic_heartbeats &&
+                                     state.shared_file_systems.size() == kMaxSharedFileSystems;
   std::vector<std::string_view> names;
   for (const auto& [id, vm] : state.vms) {
     const VmDeclaration* declaration = vm_declaration(state, vm);
     if (declaration == nullptr || is_canary(state, id)) continue;
-    if (gaps.find(*declaration, effective_domain(vm, *declaration)) == nullptr) continue;
-    names.push_back(vm.name);
+    const DomainFacts& domain = effective_domain(vm, *declaration);
+    const bool is_beyond_limit = (has_most_pools && has_unwatched_pool(state, domain)) ||
+                                 (has_most_file_systems && has_unwatched_file_system(state, vm));
+    if (gaps.find(*declaration, domain) != nullptr ||
+        (is_beyond_limit && lacks_declared_heartbeat(state.config, *declaration))) {
+      names.push_back(vm.name);
+    }
   }
   return names;
 }
@@ -108,7 +146,7 @@ std::vector<Finding> check_new_heartbeats(const ClusterState& state,
     const Need* disk = gaps.find(vm, vm.domain);
     const VmId& id = vm.domain.uuid;
     if (disk == nullptr || is_canary(state, id) || is_in_use(state, present, id, *disk)) continue;
-    findings.push_back({"vms." + name, missing_heartbeat(next, *disk)});
+    findings.push_back({"vms." + name, missing_heartbeat(next, vm, *disk)});
   }
   return findings;
 }

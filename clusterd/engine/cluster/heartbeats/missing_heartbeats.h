@@ -13,6 +13,9 @@
 
 namespace clusterd {
 
+// Returns whether a further RBD pool would get no automatic heartbeat.
+[[nodiscard]] bool has_most_rbd_pools(const ClusterState& state);
+
 // Returns the names of the VMs that would stay on a node which has lost their storage. They point
 // into `state`. Cannot fail.
 [[nodiscard]] std::vector<std::string_view> vms_without_heartbeat(const ClusterState& state);

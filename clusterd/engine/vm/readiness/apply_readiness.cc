@@ -264,7 +264,7 @@ std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
 
 void follow_configuration(ClusterState& state, const Configuration& before) {
   prune_shared_file_systems(state);
-  prune_block_storages(state);
+  const bool has_new_room = prune_block_storages(state);
   Configuration same_vms = state.config;
   same_vms.version = before.version;
   same_vms.vms = before.vms;
@@ -282,9 +282,11 @@ void follow_configuration(ClusterState& state, const Configuration& before) {
     if (now != nullptr) follow_needs(state, state.vms.at(now->domain.uuid));
   };
   for_each_difference(before.vms, state.config.vms, follow);
+  if (has_new_room) find_block_storages(state);
 }
 
 void expire_readiness(ClusterState& state, const Body& body) {
+  replace_unusable_credentials(state, body);
   if (may_admit_members(body)) {
     follow_boots(state);
     // The nodes do not report their disks again when this view raises the feature level.
@@ -294,7 +296,6 @@ void expire_readiness(ClusterState& state, const Body& body) {
   } else if (std::holds_alternative<ReportStorage>(body) ||
              std::holds_alternative<ReportReadiness>(body)) {
     move_unusable_heartbeats(state);
-    replace_unusable_credentials(state);
   } else if (const auto* change = std::get_if<ChangeConfiguration>(&body)) {
     // Their recorded devices are discarded, even if their declarations stay the same.
     for (const std::string& name : change->force_vms) {

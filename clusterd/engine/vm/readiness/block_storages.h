@@ -4,6 +4,7 @@
 // the storage does not report it as lost. Nothing is recorded below feature level 4.
 #pragma once
 
+#include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -15,12 +16,13 @@ void add_block_storages(ClusterState& state, const ReportReadiness& report, Node
 // Does the same for all that the nodes have reported earlier. Takes O(VMs x nodes).
 void find_block_storages(ClusterState& state);
 
-// Gives an RBD heartbeat that a node cannot write the credentials of an active VM, because those of
-// a stopped VM may be outdated. Takes O(nodes) for each pool that works.
-void replace_unusable_credentials(ClusterState& state);
+// Gives an RBD heartbeat that a node cannot write the credentials of a VM that runs or starts,
+// because those of a stopped VM may be outdated. It searches the VMs only if the entry reports such
+// a heartbeat, or starts or checks a VM with other credentials for it.
+void replace_unusable_credentials(ClusterState& state, const Body& body);
 
 // Removes the storages that no longer have a heartbeat, or a disk of any VM. Replaces credentials
-// that no VM has any longer.
-void prune_block_storages(ClusterState& state);
+// that no VM has any longer. Returns whether that has made room for an RBD pool beyond the limit.
+bool prune_block_storages(ClusterState& state);
 
 }  // namespace clusterd

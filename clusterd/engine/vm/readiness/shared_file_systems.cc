@@ -16,9 +16,15 @@ namespace {
 // The reference of a stopped VM also keeps the disks with which it is no longer declared.
 bool is_current_disk(const ClusterState& state, const VmState& vm, Digest disk) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
-  if (declaration == nullptr || !resources_of(state.config, *declaration).empty()) return false;
+  if (declaration == nullptr) return false;
+  const auto is_from_agent = [&](const std::string& name) {
+    if (resources_of(state.config, *declaration).empty()) return false;
+    return state.feature_level < 4 || !name.starts_with('/') ||
+           path_activation(state.config, *declaration, name) != PathActivation::no;
+  };
   return std::ranges::any_of(needs_of(state, vm), [&](const auto& need) {
-    return needs_same_storage(need.second) && digest_of(need.second.name) == disk;
+    return needs_same_storage(need.second) && digest_of(need.second.name) == disk &&
+           !is_from_agent(need.second.name);
   });
 }
 

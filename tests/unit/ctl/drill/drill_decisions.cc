@@ -118,6 +118,17 @@ TEST_CASE("drill: a device that cannot be identified needs a reserve that no opt
         notice::drill_identity_endangers_vm);
 }
 
+TEST_CASE("drill: a missing storage heartbeat does not prevent one") {
+  StatusReport status;
+  status.vms.push_back({.name = "web"});
+  ReserveReport reserve;
+  reserve.limit.cause = LimitCause::no_heartbeat;
+  CHECK_FALSE(reserve_obstacle(status, reserve, {}, "canary"));
+  CHECK_FALSE(reserve_obstacle(status, reserve, {{"pdu"}, false}, "canary"));
+  reserve.domains.emplace_back().limit.emplace();
+  CHECK(reserve_obstacle(status, reserve, {}, "canary") == notice::drill_spends_reserve);
+}
+
 TEST_CASE("drill: a GUID identifies a host in each byte order, unless hosts share it") {
   HostTable hosts{{"n1", {Uuid::parse("00112233-4455-6677-8899-aabbccddeeff")}}, {"n2", {}}};
   for (const char* guid : {"00112233445566778899aabbccddeeff", "33221100554477668899aabbccddeeff",

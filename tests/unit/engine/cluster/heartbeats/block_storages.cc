@@ -124,11 +124,45 @@ TEST_CASE("block heartbeats: credentials that fail are replaced with those of an
   bench.add("web", image("rbd:vms/web"));
   find_block_storages(bench.state);
   const std::optional<Need>& used = bench.state.block_storages.at("rbd:vms").rbd;
-  replace_unusable_credentials(bench.state);
+  StartVm start;
+  start.vm = bench.cluster.vm_id("web");
+  expire_readiness(bench.state, start);
   CHECK(used == image("rbd:vms/old", "revoked"));
-  bench.cluster.node_state("n2").storages["rbd:vms"].problem = "Permission denied";
-  replace_unusable_credentials(bench.state);
+  auto& reported = bench.cluster.node_state("n2").storages;
+  reported["rbd:vms"].problem = "Permission denied";
+  // These entries are frequent, and must not cause a search of all VMs.
+  expire_readiness(bench.state, ReportStorage{});
+  expire_readiness(bench.state, ReportReadiness{});
+  CHECK(used == image("rbd:vms/old", "revoked"));
+  SECTION("when a node reports the failure") {
+    ReportStorage report;
+    report.storages["rbd:vms"] = reported["rbd:vms"];
+    expire_readiness(bench.state, report);
+  }
+  SECTION("when that VM starts") {
+    expire_readiness(bench.state, start);
+  }
   CHECK(used == image("rbd:vms/web"));
+}
+
+TEST_CASE("block heartbeats: a pool beyond the limit has an alarm until there is room") {
+  Bench bench;
+  for (std::size_t i = 0; i < kMaxSharedFileSystems; ++i) {
+    bench.add("vm" + std::to_string(i), image("rbd:pool" + std::to_string(i) + "/disk"));
+  }
+  find_block_storages(bench.state);
+  CHECK(vms_without_heartbeat(bench.state).empty());
+  bench.add("late", image("rbd:late/disk"));
+  find_block_storages(bench.state);
+  REQUIRE(vms_without_heartbeat(bench.state).size() == 1);
+  CHECK(vms_without_heartbeat(bench.state).front() == "late");
+
+  CHECK_FALSE(prune_block_storages(bench.state));
+  bench.cluster.declaration("vm0").domain.devices["disk/vda"].needs.clear();
+  CHECK(prune_block_storages(bench.state));
+  find_block_storages(bench.state);
+  CHECK(bench.paths("n1").contains("rbd:late"));
+  CHECK(vms_without_heartbeat(bench.state).empty());
 }
 
 TEST_CASE("block heartbeats: a new VM without one is rejected with the key to add") {
@@ -146,6 +180,11 @@ TEST_CASE("block heartbeats: a new VM without one is rejected with the key to ad
   CHECK(only_error(lun()) == notice::config_luns_need_heartbeat);
   bench.declare_san("/dev/san/heartbeat");
   CHECK(bench.review(new_vm(lun())).empty());
+
+  bench.state.config.resources["vg"].agent = "ocf:heartbeat:LVM-activate";
+  ChangeConfiguration activated = new_vm(lun());
+  activated.upsert.vms["new"].policy.resources = {"vg"};
+  CHECK(bench.review(activated).at(0).notice == notice::config_network_disk_needs_heartbeat);
 }
 
 TEST_CASE("block heartbeats: what has been in use without one is accepted") {

@@ -63,4 +63,20 @@ TEST_CASE_METHOD(SharedBench, "shared file systems: an unusable heartbeat moves 
   CHECK(path().starts_with("/srv/vms/b/"));
 }
 
+TEST_CASE_METHOD(SharedBench, "shared file systems: only an agent's own disks get no heartbeat") {
+  state().feature_level = 4;
+  state().config.resources["data"].agent = "ocf:heartbeat:LVM-activate";
+  for (const char* name : {"a", "b"}) state().config.vms[name].policy.resources = {"data"};
+  prune_shared_file_systems(state());
+  CHECK(path().starts_with("/srv/vms/a/"));
+  SECTION("an unknown agent may provide any") {
+    state().config.resources["data"].agent = "ocf:site:volume";
+  }
+  SECTION("older versions exclude all") {
+    state().feature_level = 3;
+  }
+  prune_shared_file_systems(state());
+  CHECK(state().shared_file_systems.empty());
+}
+
 }  // namespace shared_file_systems_test
