@@ -11,8 +11,8 @@ from . import configs, data_disk, drbd, network, notices, scenario, sector_guest
 from .lean_lab import DEADLINE, IMAGE, PROGRAMS, VM, LeanLab, named
 from .metrics import Metrics
 from .scenario import expect
-from .sector_guest import SectorRecords
-from .wait import WaitTimeout, wait_until
+from .sector_guest import SECTOR, SectorRecords
+from .wait import WaitTimeout
 
 MIRROR = "disk1"
 MINOR = 1
@@ -157,11 +157,23 @@ class MirrorLab(LeanLab):
                   "a copy of unknown history is verified")
         self.wait_write()
         self.wait_one_primary()
-        first, second = map(self.volume, self.pair)
-        size = self.mirror()["size"]
-        # A write may arrive between the two reads.
-        wait_until(lambda: first.read()[:size] == second.read()[:size], 30, "the copies are equal")
+        offsets = self._differences()
+        expect(not offsets, f"the copies are equal; {len(offsets)} sectors differ: {offsets[:8]}")
         self.scenario.step(f"    the copies are identical, with {self.records.check()} records")
+
+    def _differences(self):
+        """Returns the offsets of the sectors in which the copies differ, however slow a read is."""
+        volumes = list(map(self.volume, self.pair))
+        offsets = range(0, self.mirror()["size"], SECTOR)
+        for _ in range(3):
+            first, second = (volume.read() for volume in volumes)
+            offsets = [at for at in offsets if first[at:at + SECTOR] != second[at:at + SECTOR]]
+            if not offsets:
+                break
+            # The guest writes between the two reads, but one sector at a time. Once it has written
+            # another one, these have reached both disks, so only they are compared again.
+            self.wait_write()
+        return offsets
 
 
 def run_cases(*cases, with_vm=True, **options):
