@@ -255,7 +255,7 @@ function(clusterd_lab_tests)
   set_target_properties(true-timerfd PROPERTIES
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   foreach(name points restore serve access damage lost_parent newest deaths two_clusters sftp
-               holes comparison)
+               holes comparison read_back)
     add_test(NAME lab.mover_${name} COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/mover.py
       ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${name})
     set(label full)
