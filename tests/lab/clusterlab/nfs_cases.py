@@ -54,6 +54,9 @@ def fenced(lab):
     expect(nfs.refused_starts(other) == refused, "no start has found the disk locked")
     expect(_releases(lab, since, home), "the history has the release")
     expect(_is_locked(lab, survivors), f"{other.name} has kept its lock")
+    lab.boot(home)
+    _wait_forecast(lab, "nfs_locks_released")
+    expect(lab.vm_status()["disks"]["lock_lease_ms"] == 0, "the forecast no longer has the lease")
 
 
 def late(lab):
