@@ -222,8 +222,10 @@ std::optional<Violation> ChoiceChecker::check_job(const ClusterState& state,
         (last_job_.contains(node) && env_.queue.now() - last_job_.at(node) < kJobInFlight);
     const bool has_failed = state.backups.is_unusable(task.repository, node) ||
                             (series != nullptr && series->failure && series->failure->node == node);
-    // The copy of a test runs in addition to its VM.
-    if (task.kind == test && capacity_of(state, node).memory_free() < vm.size.memory) continue;
+    // The copy of a test runs in addition to its VM. An automatic one also spares the margin.
+    const NodeCapacity capacity = capacity_of(state, node);
+    const std::uint64_t margin = task.automatic ? capacity.margin + capacity.margin_per_vm : 0;
+    if (task.kind == test && capacity.memory_free() < vm.size.memory + margin) continue;
     if (is_busy || has_failed || !can_run_instead(env_.world, state, *task.vm, node, chosen)) {
       continue;
     }

@@ -1,6 +1,7 @@
 // Negative controls of the checker for the nodes that daemons choose.
 #include "tests/sim/choice_checker.h"
 
+#include "clusterd/engine/vm/constraints/capacity.h"
 #include "tests/sim/cluster.h"
 #include "tests/support/catch.h"
 
@@ -50,6 +51,17 @@ TEST_CASE("choice checker: R36 catches each role on an evacuated node while a so
   for (const Body& proposal : proposals) CHECK(choices.rule(proposal) == "R36");
   choices.state.nodes.at(NodeId(2)).maintenance = true;
   for (const Body& proposal : proposals) CHECK(choices.rule(proposal).empty());
+}
+
+TEST_CASE("choice checker: an automatic test does not fit into the margin of a sound node") {
+  Choices choices;
+  HostFacts& sound = choices.state.nodes.at(NodeId(2)).facts;
+  sound.total.memory = capacity_of(choices.state, NodeId(2)).memory;
+  sound.margin.per_vm = sound.total.memory;
+  StartBackupJob job{{}, {BackupJobKind::test, choices.vm, "vault"}, choices.host(1)};
+  CHECK(choices.rule(job) == "R36");
+  job.task.automatic = true;
+  CHECK(choices.rule(job).empty());
 }
 
 TEST_CASE("choice checker: R36 catches the test of a plan that stays on an evacuated node") {
