@@ -160,16 +160,16 @@ clusterd_layer(agent_colo resource-agents/colo DEPENDS ${edge} domain os agent_l
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 
 # The daemon and clusterctl use only the protocol, and so link neither libnbd nor libfuse.
-clusterd_layer(backup_protocol resource-agents/backup/protocol DEPENDS base model os os_helper
+clusterd_layer(backup_protocol clusterd/backup/protocol DEPENDS base model os os_helper
   LIBS nlohmann_json::nlohmann_json)
-clusterd_layer(backup_files resource-agents/backup/files
+clusterd_layer(backup_files clusterd/backup/files
   DEPENDS base os backup_protocol)
 # This layer uses the secret files of fencing/agent.
-clusterd_layer(backup_mover resource-agents/backup/mover HOT
+clusterd_layer(backup_mover clusterd/backup/mover HOT
   DEPENDS base model os block_nbd backup_protocol fencing_agent
   LIBS CURL::libcurl PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
-clusterd_layer(agent_backup resource-agents/backup
+clusterd_layer(backup clusterd/backup
   DEPENDS ${edge} domain config os agent_libvirt block backup_protocol
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 
@@ -177,42 +177,42 @@ clusterd_layer(agent_volumes resource-agents/volumes
   DEPENDS ${edge} domain os agent_libvirt agent_disks agent_drbd block
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 
-clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS PkgConfig::gnutls)
-clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
+clusterd_layer(site_pairing clusterd/site/pairing DEPENDS base model LIBS PkgConfig::gnutls)
+clusterd_layer(site_https clusterd/site/https DEPENDS base model site_pairing
   LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
-clusterd_layer(site_channel resource-agents/site/channel DEPENDS base model)
-clusterd_layer(site_delta resource-agents/site/delta HOT DEPENDS base model os os_helper
+clusterd_layer(site_channel clusterd/site/channel DEPENDS base model)
+clusterd_layer(site_delta clusterd/site/delta HOT DEPENDS base model os os_helper
   LIBS PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json)
-clusterd_layer(site_receiver resource-agents/site/receiver
+clusterd_layer(site_receiver clusterd/site/receiver
   DEPENDS base model os_helper site_https site_channel site_delta
   LIBS nlohmann_json::nlohmann_json Threads::Threads EXCLUDE main.cc)
-clusterd_layer(site_replicator resource-agents/site/replicator HOT
+clusterd_layer(site_replicator clusterd/site/replicator HOT
   DEPENDS base model os os_helper block_nbd site_delta
   LIBS PkgConfig::nbd PkgConfig::zstd PkgConfig::gnutls nlohmann_json::nlohmann_json
        Threads::Threads
   EXCLUDE main.cc)
-clusterd_layer(site_link resource-agents/site/link
-  DEPENDS ${edge} codec domain adapters_http os agent_site site_channel site_https
+clusterd_layer(site_link clusterd/site/link
+  DEPENDS ${edge} codec domain adapters_http os site site_channel site_https
   LIBS Threads::Threads)
-clusterd_layer(site_sender resource-agents/site/sender
+clusterd_layer(site_sender clusterd/site/sender
   DEPENDS ${edge} domain os agent_libvirt block site_delta
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
-clusterd_layer(site_storage resource-agents/site/storage
+clusterd_layer(site_storage clusterd/site/storage
   DEPENDS ${edge} domain os agent_libvirt block
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
-clusterd_layer(site_plan_test resource-agents/site/plan_test
+clusterd_layer(site_plan_test clusterd/site/plan_test
   DEPENDS ${edge} agent_libvirt agent_probes block site_journal site_storage
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 # The simulator runs the decisions about journals too.
-clusterd_layer(site_journal_rules resource-agents/site/journal/rules DEPENDS base model)
+clusterd_layer(site_journal_rules clusterd/site/journal/rules DEPENDS base model)
 # clusterctl reads journals too.
-clusterd_layer(site_journal_files resource-agents/site/journal/files
+clusterd_layer(site_journal_files clusterd/site/journal/files
   DEPENDS base model os site_journal_rules)
-clusterd_layer(site_journal resource-agents/site/journal
+clusterd_layer(site_journal clusterd/site/journal
   DEPENDS ${edge} domain os agent_libvirt block site_delta
           site_journal_files
   LIBS PkgConfig::libvirt nlohmann_json::nlohmann_json Threads::Threads)
-clusterd_layer(agent_site resource-agents/site
+clusterd_layer(site clusterd/site
   DEPENDS site_plan_test site_storage
           ${edge} domain config os agent_libvirt agent_probes block
           site_https site_channel site_delta site_sender site_journal
@@ -222,11 +222,11 @@ clusterd_layer(agent_site resource-agents/site
 # --- Programs ------------------------------------------------------------------------------------
 
 # The daemon without main(), so that the unit tests can link it.
-clusterd_layer(daemon clusterd/daemon
+clusterd_layer(daemon clusterd/daemon RECURSIVE
   DEPENDS base model engine codec config ports runtime web audit
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
-          adapters_console adapters_credentials adapters_satellites agent_backup agent_site
+          adapters_console adapters_credentials adapters_satellites backup site
           site_link agent_colo agent_nfs
           agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
           fencing_agent fencing_census fencing_watchdog fencing_storage
@@ -267,13 +267,13 @@ clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base
   LIBS ${RBD} ${RADOS} nlohmann_json::nlohmann_json)
 clusterd_program(clusterd-nfs resource-agents/nfs/helper/main.cc DEPENDS agent_nfs
   LIBS PkgConfig::tirpc)
-clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
-clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
+clusterd_program(clusterd-mover clusterd/backup/mover/main.cc ALONE DEPENDS backup_mover)
+clusterd_program(clusterd-receiver clusterd/site/receiver/main.cc ALONE
   DEPENDS site_receiver)
-clusterd_program(clusterd-replicator resource-agents/site/replicator/main.cc ALONE
+clusterd_program(clusterd-replicator clusterd/site/replicator/main.cc ALONE
   DEPENDS site_replicator)
 # Other programs load these two, so they have no sanitizer. helper::sibling_library() finds them.
-add_library(nbdkit-clusterd-plugin MODULE resource-agents/backup/plugin/plugin.cc)
+add_library(nbdkit-clusterd-plugin MODULE clusterd/backup/plugin/plugin.cc)
 add_library(clusterd-dhcp-preload MODULE resource-agents/block/copy/dhcp_preload/capget.cc)
 foreach(module nbdkit-clusterd-plugin clusterd-dhcp-preload)
   target_link_libraries(${module} PRIVATE clusterd_options)

@@ -44,7 +44,7 @@ install(TARGETS clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
 if(TARGET canary)
   install(FILES ${canary_image} DESTINATION lib/clusterd)
 endif()
-install(DIRECTORY resource-agents/site/storage-adapters DESTINATION lib/clusterd
+install(DIRECTORY clusterd/site/storage-adapters DESTINATION lib/clusterd
   USE_SOURCE_PERMISSIONS)
 # The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
 # it to run programs in /usr/sbin.

@@ -7,10 +7,10 @@
 #include <cstring>
 #include <string>
 
+#include "clusterd/backup/abandoned_guests.h"
 #include "clusterd/base/version.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
-#include "resource-agents/backup/abandoned_guests.h"
 #include "resource-agents/readiness/check_service.h"
 
 namespace {

@@ -10,7 +10,7 @@
 #include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
-#include "clusterd/daemon/calendar_watch.h"
+#include "clusterd/daemon/monitors/calendar_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/settings_file.h"

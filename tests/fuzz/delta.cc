@@ -2,7 +2,7 @@
 // The target also tries it with a correct checksum, which random input would never have.
 // runs: 20000
 #include "clusterd/base/assert.h"
-#include "resource-agents/site/delta/data_protocol.h"
+#include "clusterd/site/delta/data_protocol.h"
 #include "tests/fuzz/support/fuzz.h"
 
 using namespace clusterd;

@@ -3,11 +3,11 @@
 
 #include <sys/mount.h>
 
+#include "clusterd/backup/mover_job.h"
+#include "clusterd/backup/protocol/from_model.h"
+#include "clusterd/backup/restore_destination.h"
 #include "clusterd/base/text.h"
 #include "fencing/storage/slot_device.h"
-#include "resource-agents/backup/mover_job.h"
-#include "resource-agents/backup/protocol/from_model.h"
-#include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/readiness/path_checks.h"
 #include "tests/support/catch.h"

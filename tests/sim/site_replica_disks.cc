@@ -1,5 +1,5 @@
 // The part of SimReplication that chooses and writes the images of a replica. It follows
-// resource-agents/site/journal/replica_places.cc, with the rules in model/data/own_disks.h.
+// clusterd/site/journal/replica_places.cc, with the rules in model/data/own_disks.h.
 #include <fmt/core.h>
 
 #include <algorithm>

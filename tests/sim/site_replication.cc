@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "clusterd/engine/data/backup/backup_executor.h"
-#include "resource-agents/site/journal/rules/disk_steps.h"
-#include "resource-agents/site/journal/rules/journal_rules.h"
+#include "clusterd/site/journal/rules/disk_steps.h"
+#include "clusterd/site/journal/rules/journal_rules.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/mirrors.h"

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "resource-agents/site/delta/delta.h"
+#include "clusterd/site/delta/delta.h"
 
 namespace clusterd::test {
 

@@ -10,9 +10,9 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/os/tool.h"
-#include "resource-agents/site/delta/data_protocol.h"
-#include "resource-agents/site/journal/files/delta_log.h"
-#include "resource-agents/site/journal/receiving_node.h"
+#include "clusterd/site/delta/data_protocol.h"
+#include "clusterd/site/journal/files/delta_log.h"
+#include "clusterd/site/journal/receiving_node.h"
 #include "tests/support/catch.h"
 #include "tests/support/disk_names.h"
 #include "tests/support/temporary_folder.h"

@@ -5,7 +5,7 @@
 #include <ctime>
 #include <string>
 
-#include "resource-agents/site/pairing/certificates.h"
+#include "clusterd/site/pairing/certificates.h"
 #include "tests/support/catch.h"
 
 namespace clusterd::test {

@@ -6,8 +6,8 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/backup/protocol/protocol.h"
 #include "clusterd/ctl/core/command.h"
-#include "resource-agents/backup/protocol/protocol.h"
 
 namespace clusterd::ctl {
 

@@ -5,6 +5,8 @@
 #include <filesystem>
 #include <utility>
 
+#include "clusterd/backup/files/extract.h"
+#include "clusterd/backup/files/point_files.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
@@ -14,8 +16,6 @@
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_files.h"
-#include "resource-agents/backup/files/extract.h"
-#include "resource-agents/backup/files/point_files.h"
 
 namespace clusterd::ctl {
 namespace {

@@ -5,6 +5,9 @@
 #include <chrono>
 #include <filesystem>
 
+#include "clusterd/backup/protocol/from_model.h"
+#include "clusterd/backup/protocol/listed_point.h"
+#include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/units.h"
 #include "clusterd/codec/json_points.h"
@@ -17,9 +20,6 @@
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"
-#include "resource-agents/backup/protocol/from_model.h"
-#include "resource-agents/backup/protocol/listed_point.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
 namespace {

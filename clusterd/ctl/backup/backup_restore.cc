@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
@@ -25,7 +26,6 @@
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/tasks.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
 namespace {

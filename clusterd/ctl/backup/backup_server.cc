@@ -6,13 +6,13 @@
 #include <array>
 #include <functional>
 
+#include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/notices/backup_server.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
 namespace {

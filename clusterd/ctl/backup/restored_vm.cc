@@ -1,5 +1,6 @@
 #include "clusterd/ctl/backup/restored_vm.h"
 
+#include "clusterd/backup/protocol/listed_point.h"
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/point_domain.h"
@@ -7,7 +8,6 @@
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/restore.h"
-#include "resource-agents/backup/protocol/listed_point.h"
 
 namespace clusterd::ctl {
 namespace {

@@ -13,11 +13,11 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/backup/protocol/manifest.h"
 #include "clusterd/domain/restored_domain.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/restore.h"
-#include "resource-agents/backup/protocol/manifest.h"
 
 namespace clusterd::ctl {
 

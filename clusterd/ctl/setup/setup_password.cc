@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/setup/setup.h"
@@ -11,7 +12,6 @@
 #include "clusterd/notices/keys.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/setup.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl::setup {
 namespace {

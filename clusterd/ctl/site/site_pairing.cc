@@ -12,7 +12,7 @@
 #include "clusterd/notices/keys.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/setup.h"
-#include "resource-agents/site/pairing/certificates.h"
+#include "clusterd/site/pairing/certificates.h"
 
 namespace clusterd::ctl {
 namespace {

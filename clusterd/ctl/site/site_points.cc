@@ -5,7 +5,7 @@
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/site/site.h"
 #include "clusterd/notices/site_status.h"
-#include "resource-agents/site/journal/files/delta_log.h"
+#include "clusterd/site/journal/files/delta_log.h"
 
 namespace clusterd::ctl {
 namespace {

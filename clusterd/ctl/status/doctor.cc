@@ -19,6 +19,8 @@
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/host/systemd_units.h"
 #include "clusterd/adapters/host/virsh.h"
+#include "clusterd/backup/protocol/from_model.h"
+#include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
@@ -49,11 +51,9 @@
 #include "clusterd/os/helper/users.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/tool.h"
-#include "resource-agents/backup/protocol/from_model.h"
-#include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/drbd/host_check.h"
-#include "resource-agents/nfs/findings.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
+#include "resource-agents/nfs/findings.h"
 
 namespace clusterd::ctl {
 namespace {

@@ -25,7 +25,7 @@ struct SiteCertificate {
   std::string authority;
   std::string certificate;
   // The daemon encrypts it like firmware state, so the engine, the log and recordings never have
-  // the plain key. Adapters decrypt it with resource-agents/site/sealed_credentials.h.
+  // the plain key. Adapters decrypt it with clusterd/site/sealed_credentials.h.
   Ciphertext key;
   FirmwareKeyId sealed_with;  // 0: `key` is plain
   ClusterTime expires;

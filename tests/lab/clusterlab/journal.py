@@ -1,6 +1,6 @@
 """Reads the recovery points of a VM without clusterd, and without changing the replica.
 
-The formats are those of resource-agents/site/delta/delta.h and journal/files/delta_log.cc.
+The formats are those of clusterd/site/delta/delta.h and journal/files/delta_log.cc.
 """
 
 import dataclasses

@@ -16,7 +16,7 @@ from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.storage_servers import CEPH_PROGRAMS, POOL, Ceph  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
 
-ADAPTERS = os.path.join(REPOSITORY, "resource-agents/site/storage-adapters")
+ADAPTERS = os.path.join(REPOSITORY, "clusterd/site/storage-adapters")
 PAYLOAD_KIB = 64
 
 

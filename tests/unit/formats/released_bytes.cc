@@ -4,14 +4,14 @@
 #include <unistd.h>
 
 #include "clusterd/adapters/store/format.h"
+#include "clusterd/backup/protocol/manifest.h"
 #include "clusterd/codec/record.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
 #include "clusterd/model/state_digest.h"
+#include "clusterd/site/journal/files/delta_log.h"
 #include "fencing/storage/slots.h"
 #include "fencing/watchdog/watchdog_protocol.h"
-#include "resource-agents/backup/protocol/manifest.h"
-#include "resource-agents/site/journal/files/delta_log.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 #include "tests/support/temporary_folder.h"

@@ -1,11 +1,11 @@
 // Checks that the names on which scripts, alerts and repositories depend are still there.
 #include <nlohmann/json.hpp>
 
+#include "clusterd/backup/mover/catalog.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/state.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/render.h"
-#include "resource-agents/backup/mover/catalog.h"
 #include "tests/support/catch.h"
 #include "tests/support/generated_parts.h"
 #include "tests/unit/formats/filled_report.h"

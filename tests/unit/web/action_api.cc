@@ -12,7 +12,7 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
-#include "clusterd/daemon/vm_data_workers.h"
+#include "clusterd/daemon/services/vm_data_workers.h"
 #include "clusterd/engine/admin/commands/authorize.h"
 #include "clusterd/notices/web.h"
 #include "clusterd/runtime/state_cache.h"

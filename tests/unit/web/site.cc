@@ -6,8 +6,8 @@
 #include <tuple>
 
 #include "clusterd/codec/json_load.h"
-#include "clusterd/daemon/load_api.h"
-#include "clusterd/daemon/point_api.h"
+#include "clusterd/daemon/services/load_api.h"
+#include "clusterd/daemon/services/point_api.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/runtime/read_requests.h"

@@ -15,7 +15,7 @@
 #include "clusterd/adapters/control/peer_rights.h"
 #include "clusterd/adapters/metrics/metrics_exporter.h"
 #include "clusterd/adapters/qb/main_loop.h"
-#include "clusterd/daemon/control_service.h"
+#include "clusterd/daemon/services/control_service.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/core.h"
 #include "tests/support/access_table.h"

@@ -1,6 +1,6 @@
 // Which of two nodes fails the heuristic of a quorum device. The lab test qdevice_heuristic.py
 // shows that the device follows it.
-#include "clusterd/daemon/split_rank.h"
+#include "clusterd/daemon/monitors/split_rank.h"
 
 #include <filesystem>
 

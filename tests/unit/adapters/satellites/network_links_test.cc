@@ -4,7 +4,7 @@
 #include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/http/listen_socket.h"
 #include "clusterd/adapters/satellites/beacon.h"
-#include "clusterd/daemon/satellite_service.h"
+#include "clusterd/daemon/services/satellite_service.h"
 #include "tests/support/background_loop.h"
 #include "tests/support/catch.h"
 #include "tests/support/run_until.h"

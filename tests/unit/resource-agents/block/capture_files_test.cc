@@ -8,8 +8,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "clusterd/backup/backup_job.h"
 #include "clusterd/os/tool.h"
-#include "resource-agents/backup/backup_job.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/capture/capture_group.h"
