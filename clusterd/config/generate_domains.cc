@@ -1,15 +1,12 @@
 #include "clusterd/config/generate_domains.h"
 
-#include <fmt/core.h>
-#include <gnutls/crypto.h>
-
 #include <algorithm>
-#include <array>
 #include <regex>
 
-#include "clusterd/base/assert.h"
-#include "clusterd/base/ip_address.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/config/guest_network.h"
+#include "clusterd/config/volume_names.h"
+#include "clusterd/config/image_choice.h"
 #include "clusterd/config/volume_orders.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/generated_domain.h"
@@ -25,21 +22,6 @@ constexpr std::uint64_t kMebibyte = 1U << 20;
 // Resources that were configured by hand usually count from minor 0 and port 7788.
 constexpr std::uint32_t kFirstMirrorMinor = 100;
 constexpr std::uint16_t kFirstMirrorPort = 7800;
-constexpr std::size_t kVmNameInVolume = 40;  // bytes, so that the whole is a valid name
-
-// The same files give the same VM in a cluster that was rebuilt, so that it finds its disks and its
-// backups. This is a name-based UUID of version 8 (RFC 9562, appendix B.2), without a namespace.
-Uuid uuid_for(const std::string& cluster, const std::string& vm) {
-  const std::string name = "clusterd/" + cluster + "/" + vm;
-  std::array<std::uint8_t, 32> hash{};
-  const int result = gnutls_hash_fast(GNUTLS_DIG_SHA256, name.data(), name.size(), hash.data());
-  CLUSTERD_ASSERT(result == 0);
-  Uuid uuid;
-  std::copy_n(hash.begin(), uuid.bytes.size(), uuid.bytes.begin());
-  uuid.bytes[6] = static_cast<std::uint8_t>((uuid.bytes[6] & 0x0f) | 0x80);
-  uuid.bytes[8] = static_cast<std::uint8_t>((uuid.bytes[8] & 0x3f) | 0x80);
-  return uuid;
-}
 
 template <class Map>
 std::vector<std::string> keys_of(const Map& map) {
@@ -127,8 +109,9 @@ class VmCompletion {
   }
 
   void complete_identity() {
+    // A change has passed assign_identities(), so only an offline check gets the placeholder.
     std::optional<Uuid> uuid =
-        stored_ ? stored_->domain.uuid.uuid : uuid_for(config_.cluster.name, name_);
+        stored_ ? stored_->domain.uuid.uuid : identity_from_names(config_.cluster.name, name_);
     if (!hardware_.uuid.empty()) uuid = Uuid::parse(hardware_.uuid);
     if (!uuid || uuid->is_nil()) error(".uuid", notice::config_invalid_uuid());
     hardware_.uuid = uuid.value_or(Uuid{}).str();
@@ -166,11 +149,23 @@ class VmCompletion {
       return nullptr;
     }
     // With a part of the UUID, the VMs of two clusters can have the same name on one storage.
-    if (volume.empty()) {
-      volume = fmt::format("{}-{}-{}{}", name_.substr(0, kVmNameInVolume), suffix,
-                           hardware_.uuid.substr(0, 8), pool.directory.empty() ? "" : ".qcow2");
-    }
+    if (volume.empty()) volume = default_name(suffix).in(pool);
     return &pool;
+  }
+
+  // All volumes keep the first name of the VM, from which its UUID can be recovered.
+  DefaultVolumeName default_name(const std::string& role) const {
+    const std::string tag = tag_of(Uuid::parse(hardware_.uuid).value());
+    for (const VmHardware* hardware : {&before_, static_cast<const VmHardware*>(&hardware_)}) {
+      for (const auto& [target, disk] : hardware->disks) {
+        const auto parts = DefaultVolumeName::parse(disk.volume);
+        if (!parts || identity_of(*parts, config_.cluster.name, name_).str() != hardware_.uuid) {
+          continue;
+        }
+        return {parts->stem, role, tag};
+      }
+    }
+    return {stem_of(name_), role, tag};
   }
 
   // An existing mirror keeps its nodes, which `mirror move` may have changed.
@@ -209,6 +204,7 @@ class VmCompletion {
     if (!disk.from.empty() && (!disk.image.empty() || !cloned_disk(target, disk))) {
       return error(key + ".from", notice::config_disk_from());
     }
+    if (const auto problem = check_disk_format(disk, *pool)) error(key + ".format", *problem);
     if (!pool->mirrors) {
       if (size != 0) vm_.disk_sizes[target] = size;
     } else if (size >= kSeedSize || config_.mirrors.contains(disk.volume)) {
@@ -220,12 +216,6 @@ class VmCompletion {
     if (size != 0 && disk.size < old->size) {
       warn(key + ".size", notice::config_disk_shrinks(Bytes{*old->size}));
     }
-    if (!disk.image.empty() && disk.image != old->image) {
-      warn(key + ".image", notice::config_first_boot_only(name_));
-    }
-    if (!disk.from.empty() && disk.from != old->from) {
-      warn(key + ".from", notice::config_first_boot_only(name_));
-    }
   }
 
   void check_network(const std::string& name, const DeclaredNetwork& network) {
@@ -236,21 +226,13 @@ class VmCompletion {
       error(key + ".mac", notice::config_invalid_mac());
     }
     for (const std::string& address : network.address) {
-      if (!is_address_with_prefix(address)) {
+      if (!GuestAddress::parse(address)) {
         error(key + ".address", notice::config_invalid_guest_address());
       }
     }
     if (network.address.empty() && (!network.gateway.empty() || !network.dns.empty())) {
       error(key, notice::config_needs_address());
     }
-  }
-
-  static bool is_address_with_prefix(const std::string& text) {
-    static const std::regex kForm("([^/]+)/([0-9]{1,3})");
-    std::smatch parts;
-    if (!std::regex_match(text, parts, kForm)) return false;
-    const auto address = IpAddress::parse(parts.str(1));
-    return address && std::stoi(parts.str(2)) <= (address->is_ipv4() ? 32 : 128);
   }
 
   void complete_seed(CloudInit& seed) {
@@ -272,9 +254,6 @@ class VmCompletion {
     constexpr std::size_t kSeedLimit = kVolumeOrderLimit - 4 * limits::kDetail;
     if (encoded_size(files) > kSeedLimit)
       error(key, notice::config_seed_too_large(Bytes{kSeedLimit}));
-    if (old == VolumeName{seed.storage, seed.volume} && files != seed_files(name_, before_)) {
-      warn(key, notice::config_first_boot_only(name_));
-    }
   }
 
   Configuration& config_;

@@ -14,8 +14,9 @@ namespace clusterd::config {
 // Returns whether the result of generate_domains() can depend on the stored configuration.
 [[nodiscard]] bool depends_on_stored(const Declarations& files);
 
-// Gives each such VM of `files` its identity, volumes, XML and disk sizes, and adds the mirrors of
-// its disks. What a VM omits is taken from `stored`, or else from `hosts`. Also adds the stored VMs
+// Gives each such VM of `files` its volumes, XML and disk sizes, and adds the mirrors of its disks.
+// A change must pass assign_identities() first, or a new VM gets a UUID that follows from its name.
+// What a VM omits is taken from `stored`, or else from `hosts`. Also adds the stored VMs
 // whose XML changes with a profile or a storage of `files`, unless they are in `deletions`. Checks
 // that the size of a VM with its own XML agrees with that XML.
 //

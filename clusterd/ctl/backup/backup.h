@@ -45,7 +45,11 @@ struct SelectedRepository {
   mover::Repository access;
   std::string vm;  // for the mover: the UUID of the VM if it is declared, and otherwise its name
   UtcOffsets utc_offsets{};  // of cluster.time_zone; empty without one, and for a location
+  std::string declared_vm{};  // the name of `vm`, if it is declared
 };
+
+// Returns whether the status has a successful backup or copy into the repository.
+[[nodiscard]] bool has_stored_points(const StatusReport& status, const std::string& repository);
 
 // Returns the repository of the arguments, or else that of the VM's policy, or else all declared
 // ones. The list is never empty. `vm` may be empty. A location needs no daemon.

@@ -18,6 +18,7 @@
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/identity.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"
 
@@ -64,6 +65,17 @@ std::string format_in_zone(ClusterTime at, const UtcOffsets& zone) {
                      total_minutes % 60);
 }
 
+// Adds a notice for each other VM whose points have the name of the selected, declared VM.
+void add_namesakes(const SelectedRepository& repository, const std::vector<mover::Point>& points,
+                   ControlReply& reply) {
+  std::set<std::string> others;
+  for (const mover::Point& point : points) {
+    if (repository.declared_vm.empty() || point.vm_name != repository.declared_vm) continue;
+    if (point.vm == repository.vm || !others.insert(point.vm).second) continue;
+    reply.notices.push_back(notice::points_of_namesake(point.vm_name, point.vm));
+  }
+}
+
 // A repository that fails does not hide the points of the others, but makes the command fail.
 int list_points(const Options& options, const RepositoryArguments& arguments,
                 const std::string& vm) {
@@ -86,12 +98,19 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
       reply.notices.push_back(
           describe_failure(repository, {mover::FailureCode::repository_damaged, cause}));
     }
-    // The name also finds the points of a VM that was deleted and declared with another UUID.
-    for (const mover::Point& point : std::get<mover::Points>(listed).points) {
+    const std::vector<mover::Point>& all = std::get<mover::Points>(listed).points;
+    add_namesakes(repository, all, reply);
+    // A name stands for its declared VM, or else for the one with the newest point.
+    std::map<std::string, std::string> owners;
+    for (const mover::Point& point : all) owners[point.vm_name] = point.vm;
+    if (!repository.declared_vm.empty()) owners[vm] = repository.vm;
+    // The name also finds the points of its earlier VMs, which are shown by their UUIDs.
+    for (const mover::Point& point : all) {
       if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
       points.push_back(mover::report_point(label_of(repository), point));
       const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
-      table.add({point.vm_name, point.id, format_in_zone(ClusterTime{point.time_ms}, zone),
+      table.add({owners.at(point.vm_name) == point.vm ? point.vm_name : point.vm, point.id,
+                 format_in_zone(ClusterTime{point.time_ms}, zone),
                  or_dash(point.name), point.consistency, format_size(point.size),
                  format_size(point.bytes_added), label_of(repository),
                  format_point_disks(point.disks)});
@@ -105,14 +124,6 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     print_text(table.empty() ? "There are no restore points\n" : table.str());
   }
   return finish(options, reply, Json::parse(points_json(list)));
-}
-
-// Returns whether the status has a successful backup or copy into the repository.
-bool has_stored_points(const StatusReport& status, const std::string& repository) {
-  return std::ranges::any_of(status.backups.vms, [&](const VmBackupReport& vm) {
-    return (vm.backup.success && vm.backup.success->repository == repository) ||
-           (vm.copy.success && vm.copy.success->copy_to == repository);
-  });
 }
 
 // Fails if the cluster has used a declared repository that this node does not find. A new one in
@@ -172,6 +183,13 @@ Argument ca_file_argument(RepositoryArguments& target) {
 
 }  // namespace
 
+bool has_stored_points(const StatusReport& status, const std::string& repository) {
+  return std::ranges::any_of(status.backups.vms, [&](const VmBackupReport& vm) {
+    return (vm.backup.success && vm.backup.success->repository == repository) ||
+           (vm.copy.success && vm.copy.success->copy_to == repository);
+  });
+}
+
 void add_repository_arguments(Command& command, RepositoryArguments& target) {
   command.arguments.insert(
       command.arguments.end(),
@@ -204,8 +222,8 @@ std::variant<Selections, ControlReply> find_repositories(const Options& options,
   for (const auto& [name, repository] : config.repositories) {
     names.push_back(name);
     if (!wanted.empty() && name != wanted) continue;
-    selected.push_back(
-        {name, mover::repository_of(repository), subject, config.cluster.utc_offsets});
+    selected.push_back({name, mover::repository_of(repository), subject, config.cluster.utc_offsets,
+                        config.vms.contains(vm) ? vm : ""});
   }
   if (!selected.empty()) return selected;
   return ControlReply{ReplyCode::rejected,
@@ -234,6 +252,12 @@ ControlReply report_failure(const Options& options, const SelectedRepository& re
                             const std::string& declared, const std::string& point,
                             const mover::Failure& failure) {
   ControlReply reply{ReplyCode::rejected, {describe_failure(repository, failure)}};
+  if (failure.code == mover::FailureCode::point_missing && !repository.declared_vm.empty()) {
+    const auto listed = mover::run_mover(repository.access, mover::List{repository.declared_vm});
+    if (const auto* found = std::get_if<mover::Points>(&listed)) {
+      add_namesakes(repository, found->points, reply);
+    }
+  }
   if (failure.code != mover::FailureCode::repository_damaged || declared.empty()) return reply;
   const ControlReply reported = send_request(
       options,

@@ -14,6 +14,7 @@ struct NewVmFile {
   std::string directory = ".";  // receives NAME.yaml
   bool no_wait = false;         // for its first start
   bool reuse_volumes = false;
+  config::IdentityChoices identities{};
 };
 
 // Returns a rejection if a declared or a running VM has the name, or the failed reply.

@@ -113,6 +113,9 @@ Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job, const Packed
   CaptureFirmware installed{.vm = job.id};
   installed.paths = found.value().paths;
   Status done = libvirt::restore_tpm_state(options.firmware.swtpm_dir, job.id.uuid);
+  for (const auto& [kind, path] : installed.paths) {
+    if (done) done = store.evict_foreign(job.id, path);
+  }
   if (done) done = block::install_firmware(found.value().contents, installed.paths);
   if (!done) return done.error();
   // Another node may start the VM, and then needs the files from the cluster state.

@@ -133,10 +133,12 @@ let shownListing = null;
 
 // Listing a repository is slow, so this does it only when the VM's backups have changed.
 async function showPoints() {
-  const { vm, listing } = find("#restore-points")?.dataset ?? {};
+  const { vm, uuid, listing } = find("#restore-points")?.dataset ?? {};
   if (!vm || listing === shownListing) return;
   shownListing = listing;
-  const { points, code, error } = await readPoints({ vm });
+  const { points: named, code, error } = await readPoints({ vm });
+  // The name also finds the points of an earlier VM, which must not be offered for this one.
+  const points = named?.filter((point) => point.uuid === uuid);
   const box = find("#point-list");
   if (!box || listing !== shownListing) return;
   if (!points) {

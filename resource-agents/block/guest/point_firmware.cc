@@ -20,9 +20,11 @@ Result<FirmwareContents> read_firmware(libvirt::FirmwareStore& store, VmId vm,
       files[kind] = bytes.value();
       continue;
     }
+    const auto foreign = active ? Result<bool>(false) : store.is_foreign(vm, path);
+    if (!foreign) return foreign.error();
     const auto local = read_stable(path);
     if (!local) return local.error();
-    if (local.value()) {
+    if (local.value() && !foreign.value()) {
       files[kind] = local.value()->bytes;
     } else if (active || known != replicated.end()) {
       return Error{"the firmware file " + path + " is missing on this node"};

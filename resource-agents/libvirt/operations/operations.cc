@@ -65,11 +65,12 @@ VmOperationEnded resolve_failed_start(Session& session, const OperationContext& 
 // A domain that is already active has its files open, so they must not be replaced.
 Status restore_firmware(Session& session, const OperationContext& context,
                         const DispatchStart& request, const std::string& xml) {
-  if (request.firmware.empty()) return ok_status();
+  const FirmwarePaths paths = context.firmware.paths(request.vm, request.name, xml);
+  if (request.firmware.empty() && !paths.contains(FirmwareKind::uefi)) return ok_status();
   const auto queried = query_vm(session, context.agents, request.vm);
   if (!queried) return queried.error();
   if (queried.value().observation.state != DomainState::absent) {
-    return Error{"the domain is already active"};
+    return request.firmware.empty() ? ok_status() : Error{"the domain is already active"};
   }
   return context.firmware.restore(request.vm, request.name, xml, request.firmware);
 }

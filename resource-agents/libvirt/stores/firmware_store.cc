@@ -12,6 +12,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/model/vm/identity_mark.h"
 #include "clusterd/os/space_reserve.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
 
@@ -24,24 +25,41 @@ const char* firmware_name(FirmwareKind kind) {
   return kind == FirmwareKind::uefi ? "UEFI variables" : "TPM state";
 }
 
-// Returns 0 if the file has no valid marker.
-Result<FirmwareLocation> read_location(const std::string& path) {
-  const auto marker = read_stable(path + kMarkerSuffix);
-  if (!marker) return marker.error();
-  FirmwareLocation location;
-  if (marker.value()) {
-    const std::string& text = marker.value()->bytes;
-    std::from_chars(text.data(), text.data() + text.size(), location.value);
-  }
-  return location;
+struct FileMarker {
+  FirmwareLocation location;  // 0 if the file has no valid marker
+  std::optional<VmId> owner;  // earlier releases have not recorded it
+};
+
+Result<FileMarker> read_marker(const std::string& path) {
+  const auto content = read_stable(path + kMarkerSuffix);
+  if (!content) return content.error();
+  FileMarker marker;
+  if (!content.value()) return marker;
+  const std::string& text = content.value()->bytes;
+  const char* const end = text.data() + text.size();
+  const char* const rest = std::from_chars(text.data(), end, marker.location.value).ptr;
+  if (const auto uuid = Uuid::parse(trimmed(std::string_view(rest, end)))) marker.owner = {*uuid};
+  return marker;
 }
 
-Result<FirmwareLocation> mark_location(const std::string& path) {
-  auto known = read_location(path);
-  if (!known || known.value() != FirmwareLocation{}) return known;
-  std::random_device random;
-  const FirmwareLocation location(std::uniform_int_distribution<std::uint64_t>(1)(random));
-  const Status written = replace_file(path + kMarkerSuffix, std::to_string(location.value) + "\n");
+Result<FirmwareLocation> read_location(const std::string& path) {
+  const auto marker = read_marker(path);
+  if (!marker) return marker.error();
+  return marker.value().location;
+}
+
+// With `owner`, the marker also names that VM.
+Result<FirmwareLocation> mark_location(const std::string& path, std::optional<VmId> owner) {
+  const auto known = read_marker(path);
+  if (!known) return known.error();
+  FirmwareLocation location = known.value().location;
+  if (location != FirmwareLocation{} && (!owner || known.value().owner == owner)) return location;
+  if (location == FirmwareLocation{} || known.value().owner) {
+    std::random_device random;
+    location = FirmwareLocation(std::uniform_int_distribution<std::uint64_t>(1)(random));
+  }
+  const std::string text = fmt::format("{}\n{}", location.value, owner ? owner->str() + "\n" : "");
+  const Status written = replace_file(path + kMarkerSuffix, text);
   if (!written) return written.error();
   return location;
 }
@@ -135,6 +153,56 @@ FirmwarePaths FirmwareStore::paths(VmId vm, const std::string& name, const std::
   return paths;
 }
 
+bool FirmwareStore::is_named_after_domain(const std::string& path) const {
+  const std::filesystem::path directory = std::filesystem::path(path).parent_path();
+  const std::filesystem::path nvram_dir = options_.nvram_dir;
+  return directory == nvram_dir || directory == nvram_dir.parent_path() / "varstore";
+}
+
+Result<bool> FirmwareStore::is_foreign(VmId vm, const std::string& path) const {
+  if (!is_named_after_domain(path)) return false;
+  const auto marker = read_marker(path);
+  if (!marker) return marker.error();
+  if (marker.value().owner) return marker.value().owner != vm;
+  return marker.value().location != FirmwareLocation{} && has_identity_mark(vm.uuid);
+}
+
+Status FirmwareStore::evict_foreign(VmId vm, const std::string& path) {
+  const auto foreign = is_foreign(vm, path);
+  if (!foreign) return foreign.error();
+  if (!foreign.value()) return ok_status();
+  const auto marker = read_marker(path);
+  if (!marker) return marker.error();
+  const auto local = read_stable(path);
+  if (!local) return local.error();
+  const VmId owner = marker.value().owner.value_or(vm);
+  Status done = local.value() ? save(owner, FirmwareKind::uefi, path, *local.value()) : ok_status();
+  if (done) done = remove_file(path);
+  return done ? remove_file(path + kMarkerSuffix) : done;
+}
+
+// The file under the former name may be newer than the replicated content, or the only copy.
+Status FirmwareStore::follow_rename(VmId vm, const std::string& path, const FirmwareFile& file) {
+  if (path == file.path || !is_named_after_domain(file.path) ||
+      variables_format_of(path) != variables_format_of(file.path)) {
+    return ok_status();
+  }
+  const auto location = read_location(file.path);
+  if (!location) return location.error();
+  const auto former = read_stable(file.path);
+  if (!former) return former.error();
+  if (location.value() != file.location || !former.value()) return ok_status();
+  const auto displaced = read_stable(path);
+  if (!displaced) return displaced.error();
+  if (displaced.value()) {
+    if (Status saved = save(vm, FirmwareKind::uefi, path, *displaced.value()); !saved) return saved;
+  }
+  std::error_code error;
+  std::filesystem::rename(file.path, path, error);
+  if (!error) std::filesystem::rename(file.path + kMarkerSuffix, path + kMarkerSuffix, error);
+  return error ? Error{"cannot rename " + file.path + ": " + error.message()} : ok_status();
+}
+
 FirmwareCaptured FirmwareStore::capture(const CaptureFirmware& request) {
   FirmwareCaptured captured{request.vm, request.query_id, {}, {}};
   for (const auto& [kind, path] : request.paths) {
@@ -147,6 +215,11 @@ FirmwareCaptured FirmwareStore::capture(const CaptureFirmware& request) {
 Status FirmwareStore::capture_file(const CaptureFirmware& request, FirmwareKind kind,
                                    FirmwareFiles& files) {
   const std::string& path = request.paths.at(kind);
+  if (!request.active) {
+    const auto foreign = is_foreign(request.vm, path);
+    if (!foreign) return foreign.error();
+    if (foreign.value()) return ok_status();
+  }
   std::string source = path;
   auto content = read_stable(source);
   auto location = read_location(source);
@@ -163,7 +236,8 @@ Status FirmwareStore::capture_file(const CaptureFirmware& request, FirmwareKind 
   }
   if (!content) return content.error();
   if (!content.value()) return request.active ? Error{path + " is missing"} : ok_status();
-  location = mark_location(source);
+  location = mark_location(
+      source, is_named_after_domain(source) ? std::optional(request.vm) : std::nullopt);
   if (!location) return location.error();
   FirmwareFile& file = files[kind] = {path, location.value(), content.value()->modified};
   const auto ring = keys();
@@ -173,18 +247,25 @@ Status FirmwareStore::capture_file(const CaptureFirmware& request, FirmwareKind 
 
 Status FirmwareStore::restore(VmId vm, const std::string& name, const std::string& xml,
                               const FirmwareFiles& files) {
-  if (files.empty()) return ok_status();
-  // The hook would do this later, and the files that it has saved may be the newest.
-  if (Status restored = restore_tpm_state(options_.swtpm_dir, vm.uuid); !restored) return restored;
   pugi::xml_document document;
   document.load_buffer(xml.data(), xml.size());  // paths() returns nothing for invalid XML
   const auto os = document.child("domain").child("os");
   const auto nvram = os.child("nvram");
+  const std::string variables = variables_path(options_.nvram_dir, name, os, files);
+  if (Status evicted = evict_foreign(vm, variables); !evicted) return evicted;
+  if (files.empty()) return ok_status();
+  // The hook would do this later, and the files that it has saved may be the newest.
+  if (Status restored = restore_tpm_state(options_.swtpm_dir, vm.uuid); !restored) return restored;
+  if (files.contains(FirmwareKind::uefi) && !variables.empty() && explicit_variables(os).empty()) {
+    if (Status moved = follow_rename(vm, variables, files.at(FirmwareKind::uefi)); !moved) {
+      return moved;
+    }
+  }
   for (const auto& [kind, declared] : paths(vm, name, xml)) {
     const auto file = files.find(kind);
     if (file == files.end()) continue;
     const bool uefi = kind == FirmwareKind::uefi;
-    const std::string path = uefi ? variables_path(options_.nvram_dir, name, os, files) : declared;
+    const std::string path = uefi ? variables : declared;
     const Status restored =
         restore_file(vm, kind, path, uefi ? nvram.attribute("template").value() : "", file->second);
     if (!restored)
@@ -277,6 +358,12 @@ Status FirmwareStore::save_displaced(VmId vm, const FirmwareFiles& files) {
     const auto location = read_location(file.path);
     if (!location) return location.error();
     if (location.value() == file.location) continue;
+    const auto foreign = is_foreign(vm, file.path);
+    if (!foreign) return foreign.error();
+    // Only the marker goes, because QEMU may have opened the file by now.
+    if (foreign.value()) {
+      if (Status removed = remove_file(file.path + kMarkerSuffix); !removed) return removed;
+    }
     const auto local = read_stable(file.path);
     if (!local) return local.error();
     Status saved = local.value() ? save(vm, kind, file.path, *local.value()) : ok_status();
@@ -323,6 +410,9 @@ Status FirmwareStore::forget(VmId vm, const FirmwareFiles& files) {
   for (const auto& [kind, file] : files) {
     const auto location = read_location(file.path);
     if (!location) return location.error();
+    const auto foreign = is_foreign(vm, file.path);
+    if (!foreign) return foreign.error();
+    if (foreign.value()) continue;  // the next VM of that name may have started here already
     // A file without a marker has never been captured, so it is not known to be a copy.
     if (location.value() == FirmwareLocation{} || location.value() == file.location) continue;
     Status removed = remove_file(file.path);

@@ -33,6 +33,13 @@ class FirmwareStore {
   // a network disk or a block device are omitted, because they are on shared storage.
   [[nodiscard]] FirmwarePaths paths(VmId vm, const std::string& name, const std::string& xml) const;
 
+  // Returns whether `path` has the UEFI variables of another VM. libvirt names that file after the
+  // domain, so a deleted VM leaves it to the next one of its name.
+  [[nodiscard]] Result<bool> is_foreign(VmId vm, const std::string& path) const;
+
+  // Moves such a file to the saved files of its VM. Precondition: `vm` is not active on this node.
+  [[nodiscard]] Status evict_foreign(VmId vm, const std::string& path);
+
   // Reads and encrypts request.paths. A file that cannot be encrypted is returned without content.
   [[nodiscard]] FirmwareCaptured capture(const CaptureFirmware& request);
 
@@ -71,6 +78,8 @@ class FirmwareStore {
                                     FirmwareFiles& files);
   [[nodiscard]] Status restore_file(VmId vm, FirmwareKind kind, const std::string& path,
                                     const std::string& nvram_template, const FirmwareFile& file);
+  [[nodiscard]] Status follow_rename(VmId vm, const std::string& path, const FirmwareFile& file);
+  [[nodiscard]] bool is_named_after_domain(const std::string& path) const;
   [[nodiscard]] Status save(VmId vm, FirmwareKind kind, const std::string& path,
                             const FileContent& content);
   [[nodiscard]] std::string saved_directory(VmId vm) const;

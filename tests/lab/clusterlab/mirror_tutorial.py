@@ -33,7 +33,7 @@ REMOVE_LIBVIRT = """
 systemctl mask --now libvirtd.service libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket
 rm -rf /usr/sbin/libvirtd /run/libvirt
 """
-MIRROR = f"{VM}-vda-79de3c0b"  # the VM's UUID follows from its name and that of the cluster
+MIRROR = f"{VM}-vda-79de3c0b"  # as on the page; the digits of the real one differ
 # The reader's own values, and the time limits that an emulator needs.
 REPLACEMENTS = {
     "/dev/sdb": data_disk.DEVICE,
@@ -113,6 +113,9 @@ class MirrorTutorial:
         if " migrate " in command:
             self.lab.wait_write()
         print(node.shell(f"{self._for_lab(command)} 2>&1", mirrors.DEADLINE), end="", flush=True)
+        if " vm create " in command:
+            self.lab.name, = (mirror["name"] for mirror in self.lab.status()["mirrors"]
+                              if mirror["name"].startswith(f"{VM}-vda-"))
 
     def _pull_cords(self, name):
         """Takes the power from the VM's host until the guest writes on the other one."""
@@ -126,6 +129,6 @@ class MirrorTutorial:
     def _for_lab(self, text):
         addresses = example_addresses(self.lab.cluster.topology)
         for example, value in (*sorted(addresses, reverse=True),  # .11 before .1
-                               *REPLACEMENTS.items()):
+                               *REPLACEMENTS.items(), (MIRROR, self.lab.name)):
             text = text.replace(example, value)
         return text

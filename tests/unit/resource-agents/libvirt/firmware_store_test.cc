@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "clusterd/base/prng.h"
+#include "clusterd/model/vm/identity_mark.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -100,6 +101,48 @@ TEST_CASE("firmware store: a VM starts with its variables whichever name libvirt
   CHECK(b.store.check_new_variables("web", kXml, files, content).ok() == file.ends_with(".fd"));
   CHECK(b.store.check_new_variables("web", kXml, {}, content).ok() == (content == "vars"));
   CHECK(b.store.check_new_variables("web", with_nvram(live), files, content).ok());
+}
+
+TEST_CASE("firmware store: the next VM of a name does not get the variables of the last one") {
+  Host host;
+  const FirmwareFiles old = host.run("old");
+  VmId next{*Uuid::parse("00000000-0000-4000-8000-000000000002")};
+  SECTION("the marker names the last VM") {}
+  SECTION("an earlier release has written the marker") {
+    put(host.vars + ".clusterd-location", "7\n");
+    CHECK_FALSE(host.store.is_foreign(next, host.vars).value());  // it may be just as old
+    next.uuid = with_identity_mark(next.uuid);
+  }
+  CHECK_FALSE(host.store.is_foreign(kVm, host.vars).value());
+  const FirmwarePaths paths{{FirmwareKind::uefi, host.vars}};
+  CHECK(host.store.capture({next, 1, false, paths}).files.empty());
+  REQUIRE(host.store.restore(next, "web", kXml, {}).ok());
+  CHECK_FALSE(fs::exists(host.vars));
+  CHECK(host.saved() == std::set<std::string>{"vars old"});
+
+  put(host.vars, "vars next");
+  CHECK(host.store.capture({next, 2, true, paths}).files.size() == 1);
+  REQUIRE(host.store.forget(kVm, old).ok());
+  REQUIRE(host.store.restore(next, "web", kXml, {}).ok());
+  CHECK(get(host.vars) == "vars next");
+}
+
+TEST_CASE("firmware store: a running VM owns its variables, whichever VM their marker names") {
+  Host host;
+  const FirmwareFiles old = host.run("old");
+  const VmId next{*Uuid::parse("00000000-0000-4000-8000-000000000002")};
+  const auto captured = host.store.capture({next, 1, true, {{FirmwareKind::uefi, host.vars}}});
+  CHECK(captured.files.at(FirmwareKind::uefi).location != old.at(FirmwareKind::uefi).location);
+  CHECK_FALSE(host.store.is_foreign(next, host.vars).value());
+}
+
+TEST_CASE("firmware store: variables that are newer than their capture follow a rename") {
+  Host host;
+  const FirmwareFiles files = host.run("captured");
+  put(host.vars, "vars newer");
+  REQUIRE(host.store.restore(kVm, "shop", kXml, files).ok());
+  CHECK(get(host.path + "/nvram/shop_VARS.fd") == "vars newer");
+  CHECK_FALSE(fs::exists(host.vars));
 }
 
 TEST_CASE("firmware store: a qcow2 header does not change the format of raw variables") {
