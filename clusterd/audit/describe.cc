@@ -171,6 +171,11 @@ struct Describer {
              {"keep_firmware", shown(r.keep_firmware)},
              {"no_wait", shown(!r.wait)}}};
   }
+  AuditAction operator()(const AskNodes& r) const {
+    std::string images;
+    for (const auto& [key, image] : r.questions.images) add_to_list(images, image.path);
+    return {"check nodes", "", {{"images", images}}};
+  }
   AuditAction operator()(const GetStorage&) const { return {"storage list"}; }
   // The cloud-init data may contain secrets.
   AuditAction operator()(const VolumeCommand& r) const {

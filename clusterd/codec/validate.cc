@@ -8,6 +8,7 @@
 #include "clusterd/codec/site_message.h"
 #include "clusterd/model/config/ranges.h"
 #include "clusterd/model/state.h"
+#include "clusterd/model/vm/stale_files.h"
 #include "clusterd/notices/codec.h"
 
 namespace clusterd {
@@ -285,7 +286,16 @@ class Validator {
   }
   void rules(const MirrorCommandEntry& c) { rules(MirrorCommand{c.mirror, c.kind, c.node}); }
   // The name becomes that of a file.
-  void rules(const VolumeName& v) { not_empty(!is_name(v.storage) || !is_name(v.name), "volume"); }
+  void rules(const VolumeName& v) {
+    not_empty(!is_name(v.storage) || !is_volume_name(v.name), "volume");
+  }
+  void rules(const VolumeSurvey& s) {
+    at_most(encoded_size(s), kVolumeSurveyLimit, "survey");
+    text(s.problem, kVolumeDetailLimit);
+    for (const auto& [volume, disk] : s.dependents) text(disk, limits::kDetail);
+    for (const auto& [disk, cause] : s.unread) text(cause, kVolumeDetailLimit);
+    for (const auto& [storage, cause] : s.unreached) text(cause, kVolumeDetailLimit);
+  }
   void rules(const VolumeOrder& o) {
     text(o.vm, limits::kName);
     text(o.source, limits::kDetail);
@@ -298,6 +308,18 @@ class Validator {
   void rules(const VolumeJobEnded& e) { text(e.detail, kVolumeDetailLimit); }
   void rules(const PoolAccess& a) { text(a.problem, kVolumeDetailLimit); }
   void rules(const PoolChecked& c) { name(c.storage); }
+  void rules(const Questions& q) {
+    at_most(q.needs.size(), kMaxAskedNeeds, "needs");
+    at_most(q.definitions.size(), kMaxAskedDefinitions, "definitions");
+    at_most(q.images.size(), kMaxAskedImages, "images");
+    at_most(q.storages.size(), kMaxStoragePools, "storages");
+  }
+  void rules(const NeedAnswer& a) { text(a.detail, kNeedDetail); }
+  void rules(const ImageAnswer& a) { text(a.detail, kVolumeDetailLimit); }
+  void rules(const StorageAnswer& a) {
+    text(a.problem, kVolumeDetailLimit);
+    at_most(a.volumes.size(), kMaxFoundVolumes, "volumes");
+  }
   void rules(const BackupTask& t) {
     for (const auto* part : {&t.repository, &t.copy_to, &t.point, &t.point_name}) {
       text(*part, limits::kName);

@@ -39,6 +39,8 @@
 #include "clusterd/engine/vm/disks/disk_monitor.h"
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
 #include "clusterd/engine/vm/health/health_monitor.h"
+#include "clusterd/engine/vm/inquiry/inquirer.h"
+#include "clusterd/engine/vm/inquiry/respondent.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "clusterd/engine/vm/inventory/hook_guards.h"
 #include "clusterd/engine/vm/lifecycle/blocked_libvirt.h"
@@ -53,6 +55,7 @@
 #include "clusterd/engine/vm/resources/resource_manager.h"
 #include "clusterd/engine/vm/volumes/pool_monitor.h"
 #include "clusterd/engine/vm/volumes/volume_executor.h"
+#include "clusterd/engine/vm/volumes/volume_surveyor.h"
 #include "clusterd/engine/whatif/site_forecast.h"
 
 namespace clusterd {
@@ -99,11 +102,14 @@ struct Components {
   StoreProbe store_probe;
   VolumeExecutor volumes;
   PoolMonitor pools;
+  VolumeSurveyor surveyor;
   SatelliteMonitor satellites;  // only on a voter
   Follower follower;            // only on a satellite
   PairExecutor pairs{domains};
   CensusTaker censuses;
   NfsReleaser nfs;
+  Inquirer inquirer;
+  Respondent respondent;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -116,7 +122,7 @@ struct Components {
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
                   s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower,
-                  s.pairs, s.censuses, s.nfs);
+                  s.pairs, s.censuses, s.nfs, s.inquirer, s.respondent, s.surveyor);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

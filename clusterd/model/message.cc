@@ -48,6 +48,7 @@ auto group(const DedupKey& by_type) {
       [by_type](const CopyProgress&) { return row(all_nodes, not_logged, by_type, kAny); },
       [by_type](const ShareGuests&) { return row(all_nodes, not_logged, by_type, kAny); },
       [by_type](const ShareLoad&) { return row(all_nodes, not_logged, by_type, kAny); },
+      [by_type](const ShareAnswers&) { return row(all_nodes, not_logged, by_type, kAny); },
 
       [by_type](const InstallView&) { return row(only_voters, awaited, by_type, kAny); },
       [by_type](const CommitView&) { return row(only_voters, awaited, by_type, kAny); },
@@ -57,6 +58,7 @@ auto group(const DedupKey& by_type) {
       [by_type](const Synced&) { return row(only_voters, awaited, by_type, kAny); },
       [](const Demote& b) { return row(only_voters, awaited, of_node(demotion, b.node), kAny); },
       [by_type](const Tick&) { return row(only_voters, awaited, by_type, kAny); },
+      [by_type](const PutQuestions&) { return row(only_voters, logged, by_type, kAny); },
   };
 }
 
@@ -157,8 +159,9 @@ auto backups() {
   };
 }
 
-auto volumes() {
+auto volumes(const DedupKey& by_type) {
   return overloaded{
+      [by_type](const VolumesSurveyed&) { return row(all_nodes, logged, by_type, kAny); },
       [](const VolumeCommandEntry& b) { return by_operator(b.command); },
       [](const StartVolumeJob& b) {
         return row(only_voters, awaited, of_operation(volume_intent, b.job), kAny);
@@ -267,7 +270,7 @@ MessageProperties properties_of(const Body& body) {
   const DedupKey by_type{DedupScope::message_type, body.index()};
   return std::visit(
       overloaded{group(by_type), satellites(by_type), vms(by_type), secondaries(), backups(),
-                 volumes(), sites(by_type), fencing(by_type), tasks(), commands()},
+                 volumes(by_type), sites(by_type), fencing(by_type), tasks(), commands()},
       body);
 }
 

@@ -19,6 +19,8 @@ CLUSTERD_NOTICE(need_in_use, (kind, name, detail), "{kind} {name} is in use{deta
 CLUSTERD_NOTICE(need_rejected, (detail), "libvirt rejects the domain XML{detail:? (%)}");
 CLUSTERD_NOTICE(need_insufficient, (size, page_kib),
                 "the node has less than {size} of free huge pages{page_kib:? of % KiB}");
+CLUSTERD_NOTICE(need_unsuitable, (kind, name, detail),
+                "{kind} {name} cannot be used{detail:? (%)}");
 CLUSTERD_NOTICE(need_contended, (),
                 "the free huge pages suffice for this VM, but not for all VMs of its node");
 CLUSTERD_NOTICE(need_check_timeout, (kind, name), "the check of {kind} {name} does not return");

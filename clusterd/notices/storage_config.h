@@ -46,9 +46,6 @@ CLUSTERD_NOTICE(config_disk_moved, (volume),
                 "the disk is {volume}, and `apply` does not move data. To replace it with another "
                 "disk, name that disk's `volume`");
 CLUSTERD_NOTICE(config_disk_shrinks, (size), "the disk keeps its {size}, because it cannot shrink");
-CLUSTERD_NOTICE(config_first_boot_only, (vm),
-                "this change does not reach {vm}, because its disk was filled when it was created. "
-                "Make the change in the guest");
 CLUSTERD_NOTICE(config_seed_storage, (),
                 "the cloud-init data needs a directory, an RBD pool or mirrors. Name one in "
                 "`cloud_init.storage`");

@@ -4,11 +4,13 @@
 
 #include <variant>
 
+#include "clusterd/model/api/inquiry.h"
 #include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
 
-using VolumeEvent = std::variant<VolumeJobProgressed, VolumeJobEnded, PoolChecked>;
+using VolumeEvent =
+    std::variant<VolumeJobProgressed, VolumeJobEnded, PoolChecked, Inspected, VolumesSurveyed>;
 
 class Volumes {
  public:
@@ -22,6 +24,11 @@ class Volumes {
   virtual void cancel(const CancelVolumeJob& request) = 0;
   // Posts exactly one PoolChecked, which takes as long as the storage hangs.
   virtual void check(const CheckPool& request) = 0;
+  // Changes nothing. Posts exactly one VolumesSurveyed, which takes as long as a storage hangs.
+  virtual void survey(const SurveyVolumes& request) = 0;
+  // Changes nothing. Posts exactly one Inspected, which takes as long as a storage or libvirt
+  // hangs.
+  virtual void inspect(const Inspect& request) = 0;
 };
 
 }  // namespace clusterd

@@ -468,8 +468,14 @@ void Driver::execute(const RunVolumeJob& effect) {
 void Driver::execute(const CancelVolumeJob& effect) {
   if (ports_.volumes != nullptr) ports_.volumes->cancel(effect);
 }
+void Driver::execute(const SurveyVolumes& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->survey(effect);
+}
 void Driver::execute(const CheckPool& effect) {
   if (ports_.volumes != nullptr) ports_.volumes->check(effect);
+}
+void Driver::execute(const Inspect& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->inspect(effect);
 }
 void Driver::execute(const ConfigureSiteLink& effect) {
   if (ports_.site_link != nullptr) ports_.site_link->configure(effect);

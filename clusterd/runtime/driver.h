@@ -247,6 +247,8 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const RunVolumeJob& effect);
   void execute(const CancelVolumeJob& effect);
   void execute(const CheckPool& effect);
+  void execute(const SurveyVolumes& effect);
+  void execute(const Inspect& effect);
   void execute(const RunBackupJob& effect);
   void execute(const CancelBackupJob& effect);
   void execute(const SealPoint& effect);

@@ -149,6 +149,20 @@ Result<std::set<std::string>> query_paths(const std::string& columns, const std:
 
 }  // namespace
 
+Result<std::set<std::string>> mirrors_with_volumes() {
+  static constexpr std::string_view kPrefix = "/clusterd_";
+  const auto paths = query_paths("lv_path", "--select=lv_name=~^clusterd_");
+  if (!paths) return paths.error();
+  std::set<std::string> mirrors;
+  for (const std::string& path : paths.value()) {
+    const std::string name = path.substr(path.rfind('/'));
+    if (name.starts_with(kPrefix) && name.find('+') == name.npos) {
+      mirrors.insert(name.substr(kPrefix.size()));
+    }
+  }
+  return mirrors;
+}
+
 BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end) {
   if (!end.device.empty()) return {end.device, end.metadata.empty() ? end.device : end.metadata};
   const std::string data = fmt::format("/dev/{}/clusterd_{}", end.volume_group, mirror);

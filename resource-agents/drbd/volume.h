@@ -22,6 +22,10 @@ struct BackingDevices {
   [[nodiscard]] bool is_internal() const { return data == metadata; }
 };
 
+// Returns the names of the mirrors that have a logical volume in any volume group of this host.
+// Fails if LVM does.
+[[nodiscard]] Result<std::set<std::string>> mirrors_with_volumes();
+
 // Returns the paths of a copy's devices on its node, whether or not they exist.
 [[nodiscard]] BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end);
 

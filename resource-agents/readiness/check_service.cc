@@ -272,9 +272,11 @@ class Service {
         return check_directory(need.name);
       case NeedKind::network_disk:
         return is_rbd_disk(need) ? check_rbd_disk(need) : check_network_disk(need);
-      case NeedKind::bridge:
-        if (auto untagged = check_vlan_support(need)) return *untagged;
-        return check_interface(need);
+      case NeedKind::bridge: {
+        const ResourceResult found = check_interface(need);
+        if (found.cause == CheckCause::missing) return found;
+        return check_vlan_support(need).value_or(found);
+      }
       case NeedKind::host_interface:
         return check_interface(need);
       case NeedKind::program:

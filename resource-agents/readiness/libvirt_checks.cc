@@ -81,16 +81,8 @@ ResourceResult check_secret(virConnect* libvirt, const Need& need) {
   return check_private_secret(secret.get());
 }
 
-ResourceResult check_network(virConnect* libvirt, const Need& need) {
-  const auto network = owned(virNetworkLookupByName(libvirt, need.name.c_str()), virNetworkFree);
-  if (!network) return libvirt_failure();
-  ResourceResult result = activity_result(virNetworkIsActive(network.get()));
-  if (result.cause != CheckCause::none) return result;
-  // A network that uses a bridge of the host is active even if that bridge does not exist.
-  pugi::xml_document document;
-  if (!document.load_string(take_text(virNetworkGetXMLDesc(network.get(), 0)).c_str())) {
-    return libvirt_failure();
-  }
+// A network that uses a bridge of the host is active even if that bridge does not exist.
+ResourceResult check_network_interfaces(const pugi::xml_document& document) {
   const std::string bridge =
       document.select_node("/network[forward/@mode='bridge']/bridge/@name").attribute().value();
   if (bridge.empty()) {
@@ -103,10 +95,25 @@ ResourceResult check_network(virConnect* libvirt, const Need& need) {
     }
     return check_any_interface(interfaces);
   }
-  result = check_interface({NeedKind::bridge, bridge});
+  ResourceResult result = check_interface({NeedKind::bridge, bridge});
   if (result.cause == CheckCause::missing) result.detail = "the node lacks its bridge " + bridge;
   // ConditionMonitor applies the result of the bridge's probe to the network.
   if (result.cause == CheckCause::none) result.detail = bridge;
+  return result;
+}
+
+ResourceResult check_network(virConnect* libvirt, const Need& need) {
+  const auto network = owned(virNetworkLookupByName(libvirt, need.name.c_str()), virNetworkFree);
+  if (!network) return libvirt_failure();
+  pugi::xml_document document;
+  if (!document.load_string(take_text(virNetworkGetXMLDesc(network.get(), 0)).c_str())) {
+    return libvirt_failure();
+  }
+  ResourceResult result = activity_result(virNetworkIsActive(network.get()));
+  if (result.cause == CheckCause::none) result = check_network_interfaces(document);
+  const pugi::xml_node forward = document.child("network").child("forward");
+  result.uses_nat =
+      forward && std::string_view(forward.attribute("mode").as_string("nat")) == "nat";
   return result;
 }
 
@@ -249,7 +256,7 @@ std::optional<ResourceResult> check_vlan_support(const Need& bridge, const std::
   char filters = 0;
   std::ifstream(devices + "/" + bridge.name + "/bridge/vlan_filtering") >> filters;
   if (filters != '0') return std::nullopt;
-  return ResourceResult{CheckCause::inactive, "the bridge has no vlan_filtering"};
+  return ResourceResult{CheckCause::insufficient, "a VLAN needs vlan_filtering on the bridge"};
 }
 
 LibvirtChecks::LibvirtChecks(std::string uri, std::function<void()> changed)

@@ -17,6 +17,18 @@ using OpenedStore = Result<std::unique_ptr<VolumeStore>>;
 [[nodiscard]] Result<FreeSpace> measure_rbd_pool(libvirt::Session& session,
                                                  const StoragePool& pool);
 
+// Returns the names of all images. Fails unless the list is complete.
+[[nodiscard]] Result<std::set<std::string>> list_rbd_pool(libvirt::Session& session,
+                                                          const StoragePool& pool);
+
+struct RbdImageFacts {
+  std::uint64_t size = 0;  // bytes
+  std::string clone{};     // POOL/NAME of an image that shares its blocks; empty if there is none
+};
+// Returns the facts of each of the `images` that exists, and of all unfinished ones, by name.
+[[nodiscard]] Result<std::map<std::string, RbdImageFacts>> describe_rbd_images(
+    libvirt::Session& session, const StoragePool& pool, std::vector<std::string> images);
+
 // For a LUN or a mirror.
 [[nodiscard]] OpenedStore open_device_store(const block::JobContext& context,
                                             block::DiskImage device);

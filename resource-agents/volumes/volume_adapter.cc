@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "resource-agents/volumes/inspection.h"
+#include "resource-agents/volumes/survey.h"
 #include "resource-agents/volumes/volume_job.h"
 #include "resource-agents/volumes/volume_store.h"
 
@@ -46,6 +48,21 @@ void VolumeAdapter::run(const RunVolumeJob& request) {
 
 void VolumeAdapter::cancel(const CancelVolumeJob& request) {
   if (const auto cancelled = cancellations_[request.op].lock()) *cancelled = true;
+}
+
+void VolumeAdapter::inspect(const Inspect& request) {
+  const auto post = poster_for(*runner_, sink_);
+  const Status started = runner_->start([=, &runner = *runner_](libvirt::Session& session) {
+    post(Inspected{request.id, inspect_host(runner, session, request.questions)});
+  });
+  if (!started) post(Inspected{request.id});  // the questions then count as not checked
+}
+
+void VolumeAdapter::survey(const SurveyVolumes& request) {
+  const auto post = poster_for(*runner_, sink_);
+  const Status started =
+      runner_->start([=](libvirt::Session& session) { post(survey_volumes(session, request)); });
+  if (!started) post(VolumesSurveyed{{request.revision, started.error().message}});
 }
 
 void VolumeAdapter::check(const CheckPool& request) {

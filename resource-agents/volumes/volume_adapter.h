@@ -24,6 +24,8 @@ class VolumeAdapter final : public Volumes {
   void run(const RunVolumeJob& request) override;
   void cancel(const CancelVolumeJob& request) override;
   void check(const CheckPool& request) override;
+  void survey(const SurveyVolumes& request) override;
+  void inspect(const Inspect& request) override;
 
  private:
   std::shared_ptr<block::JobRunner> runner_;

@@ -612,7 +612,7 @@ std::vector<std::size_t> rare_kinds(Tally& tally) {
   for (std::size_t kind = 3; kind < std::variant_size_v<Body>; ++kind) {
     if (kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index()) continue;
     if (kind == Body(ShareReplication{}).index() || kind == Body(ShareLoad{}).index()) continue;
-    if (kind == Body(ShareGuests{}).index()) continue;
+    if (kind == Body(ShareGuests{}).index() || kind == Body(ShareAnswers{}).index()) continue;
     if (kind == Body(AmendHello{}).index()) continue;
     // RandomCluster has no satellites and no secondaries. The simulator's seeds apply these
     // entries.

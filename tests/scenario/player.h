@@ -67,6 +67,7 @@ class Player {
   void add_nfs();
   [[nodiscard]] std::string check_nfs(const Words& condition) const;
   void add_volumes();
+  void add_inquiries();
   [[nodiscard]] std::string check_volume(const Words& condition) const;
   void add_disk_snapshots();
   [[nodiscard]] std::string check_disk_snapshot(const Words& condition) const;

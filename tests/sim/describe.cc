@@ -631,6 +631,21 @@ class Describer {
     return "cancels volume attempt " + e.op.str();
   }
   std::string operator()(const CheckPool& e) const { return "checks storage " + e.storage; }
+  std::string operator()(const SurveyVolumes& e) const {
+    return fmt::format("surveys {} volumes at revision {}", e.volumes.size(), e.revision);
+  }
+  std::string operator()(const VolumesSurveyed& e) const {
+    return fmt::format("revision {} is surveyed: {} volumes are needed{}", e.survey.revision,
+                       e.survey.dependents.size(), because(e.survey.problem));
+  }
+  std::string operator()(const PutQuestions& b) const {
+    return fmt::format("PutQuestions {}", b.inquiry);
+  }
+  std::string operator()(const ShareAnswers& b) const {
+    return fmt::format("ShareAnswers {}", b.inquiry);
+  }
+  std::string operator()(const Inspect& e) const { return fmt::format("inspects {}", e.id); }
+  std::string operator()(const Inspected& e) const { return fmt::format("inspected {}", e.id); }
 
   // ---- satellites ------------------------------------------------------------------------------
   std::string nodes(const FlatSet<NodeId>& ids) const {
@@ -719,6 +734,7 @@ class Describer {
   std::string request(const ExportConfiguration&) const { return "export the configuration"; }
   std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
   std::string request(const GetAudit&) const { return "audit"; }
+  std::string request(const AskNodes&) const { return "ask the nodes"; }
   std::string request(const ReportAction& r) const { return "report " + r.action.name; }
   std::string request(const OpenConsole&) const { return "vm console"; }
   std::string request(const GetConfigurationHistory&) const { return "config history"; }

@@ -184,6 +184,7 @@ inline std::vector<AccessCase> access_cases() {
       {"backup restore", RestoreRequest{.vm = "own"}, administrator},
       {"apply", ApplyConfiguration{}, administrator},
       {"apply --dry-run", ApplyConfiguration{.dry_run = true}, administrator},
+      {"the questions of apply", AskNodes{}, administrator},
       {"config export", ExportConfiguration{}, administrator},
       {"the screen of a VM with the label", OpenConsole{"own"}, limited},
       {"the screen of another VM", OpenConsole{"other"}, operator_},

@@ -370,6 +370,12 @@ RandomCluster::Submission RandomCluster::volume_entry() {
   const NodeId sender = any_synced();
   const VolumeState& volumes = state_.volumes;
   if (prng_.chance(100)) return submit(sender, PoolChecked{"san", random.make<PoolAccess>()});
+  if (prng_.chance(50)) return submit(sender, PutQuestions{1, {.domains = {"web"}}});
+  if (prng_.chance(300)) {
+    VolumeSurvey survey{.revision = volumes.revision};
+    if (prng_.chance(200)) survey.dependents[{"san", vm_of(1 + prng_.below(kVms))}] = "/san/top";
+    return submit(sender, VolumesSurveyed{survey});
+  }
   if (volumes.jobs.empty() || prng_.chance(100)) {
     const std::string vm = vm_of(1 + prng_.below(kVms));
     VolumeOrder order{.volume = {"san", vm}, .vm = vm, .source = "/san/" + vm, .size = gib(1)};

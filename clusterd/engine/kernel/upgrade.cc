@@ -38,6 +38,9 @@ std::optional<Notice> upgrade_blocker(const ClusterState& state, std::uint32_t n
 ChangeConfiguration with_supported_defaults(const ClusterState& state, ChangeConfiguration change) {
   // A lower level would reject the entry, and does not check what this flag waives.
   if (state.feature_level < 4) change.existed = false;
+  if (state.feature_level < 4) {
+    for (auto& [name, vm] : change.upsert.vms.edit_all()) vm.filled_with.clear();
+  }
   auto& cluster = change.upsert.cluster;
   if (state.feature_level < kCensusLevel && cluster &&
       cluster->on_daemon_death == OnDaemonDeath::automatic) {

@@ -20,7 +20,7 @@ namespace clusterd {
 
 // Returns the change with `on_daemon_death: auto`, the default, replaced by `alert` if the
 // cluster's feature level lacks it. An older daemon could not decode the entry. Likewise clears
-// ChangeConfiguration::existed.
+// ChangeConfiguration::existed and VmDeclaration::filled_with.
 [[nodiscard]] ChangeConfiguration with_supported_defaults(const ClusterState& state,
                                                           ChangeConfiguration change);
 

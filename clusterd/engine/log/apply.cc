@@ -32,6 +32,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/secondaries/apply_secondaries.h"
@@ -48,6 +49,7 @@
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
+#include "clusterd/engine/vm/volumes/surveys.h"
 #include "clusterd/engine/vm/volumes/volume_jobs.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/notices/admin.h"
@@ -82,10 +84,12 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
         if constexpr (OneOf<T, Hello, AmendHello, Ack, Snapshot, Ping, CopyProgress,
-                            ShareReplication, ShareLoad, ShareGuests>) {
+                            ShareReplication, ShareLoad, ShareGuests, ShareAnswers>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
         } else if constexpr (std::same_as<T, SnapshotBarrier>) {
           return std::nullopt;  // it only marks a position
+        } else if constexpr (std::same_as<T, PutQuestions>) {
+          return upgrade_blocker(context.state, kInquiryLevel);  // it changes nothing (R44)
         } else if constexpr (std::same_as<T, Tick>) {
           SatelliteTable& satellites = context.state.satellites;
           if (body.fence != OpId{} && !satellites.nodes.empty()) satellites.barrier = context.id;

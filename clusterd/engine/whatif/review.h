@@ -11,8 +11,10 @@ namespace clusterd {
 
 // Returns the findings and the consequences of `change` at the cluster time `now`. Ignores
 // `change.base`. With `scratch`, it reuses the copy of the state that an earlier call has made.
+// `problems` are those that the nodes will report once the change is applied.
 [[nodiscard]] ConfigurationReview review(const ClusterState& state,
                                          const ChangeConfiguration& change, ClusterTime now,
-                                         ScratchState* scratch = nullptr);
+                                         ScratchState* scratch = nullptr,
+                                         const std::vector<ExpectedProblem>& problems = {});
 
 }  // namespace clusterd

@@ -112,6 +112,8 @@ RequestClass classify(const ControlRequest& request) {
           [](const TestFencing&) {
             return RequestClass{Role::administrator, RequestKind::fence_test};
           },
+          // The answers reveal the files of the hosts, so it needs the role that `apply` needs.
+          [](const AskNodes&) { return RequestClass{Role::administrator, RequestKind::inquiry}; },
           [](const InitCluster&) { return kChange; },
           [](const VmCommand& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const NodeCommand& r) { return is_for_operators(r) ? kOperate : kChange; },

@@ -17,6 +17,7 @@ enum class RequestKind : std::uint8_t {
   state_query,  // served from a copy of the replica, never on the main loop
   host_query,   // reads from this node's libvirt or disk
   fence_test,   // reads the power status from fence devices
+  inquiry,      // reads from the hosts of all nodes
   change,       // becomes a log entry
 };
 

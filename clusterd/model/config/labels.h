@@ -35,6 +35,18 @@ namespace clusterd {
                          : unmatched_label(rules.node_selector, {});
 }
 
+// Returns whether the role of the node and the rules that name or select nodes permit it. `node` is
+// null for an undeclared node.
+[[nodiscard]] inline bool rules_permit(const PlacementRules& rules, const std::string& name,
+                                       const NodeDeclaration* node) {
+  const bool named = rules.allow.contains(name);
+  if (node != nullptr && (node->role == NodeRole::quorum || (node->exclusive && !named))) {
+    return false;
+  }
+  if (unmatched_label(rules, node) != nullptr) return false;
+  return !rules.avoid.contains(name) && (rules.allow.empty() || named);
+}
+
 // Maps each value of the label to the names of the declared nodes that have it.
 [[nodiscard]] inline std::map<std::string, std::set<std::string>> failure_domains(
     const Configuration& config, const std::string& label) {

@@ -103,6 +103,26 @@ class Image {
   [[nodiscard]] std::int64_t data_pool() { return rbd_get_data_pool_id(image_); }
   [[nodiscard]] bool uses_lock() const { return !header_.empty(); }
 
+  // The clones include those of deleted snapshots, and those in the trash.
+  Result<ImageFacts> facts() {
+    ImageFacts found;
+    int result = rbd_get_size(image_, &found.size);
+    if (result < 0) return failure("read the size of an image", result);
+    std::vector<rbd_linked_image_spec_t> clones(1);
+    std::size_t count = clones.size();
+    while ((result = rbd_list_children3(image_, clones.data(), &count)) == -ERANGE) {
+      clones.resize(count);
+    }
+    if (result < 0) return failure("list the clones of an image", result);
+    if (count != 0) {
+      const std::string space = clones[0].pool_namespace;
+      found.clone = clones[0].pool_name + (space.empty() ? "/" : "/" + space + "/");
+      found.clone += clones[0].image_name;
+    }
+    rbd_linked_image_spec_list_cleanup(clones.data(), count);
+    return found;
+  }
+
   // Returns the address of each watcher, by its client id.
   Result<std::map<std::uint64_t, std::string>> watchers() {
     std::vector<rbd_image_watcher_t> list(kMaxWatchers);
@@ -258,6 +278,49 @@ Result<PoolSpace> CephClient::space_of(const std::string& name) {
   const auto all = pool_space();
   const std::int64_t id = rados_ioctx_get_id(pool.value().get());
   return all && all.value().contains(id) ? all.value().at(id) : PoolSpace{name};
+}
+
+Result<std::set<std::string>> CephClient::list(const std::string& name) {
+  const auto pool = open_pool(cluster_, name);
+  if (!pool) return pool.error();
+  std::size_t count = 100000;
+  std::vector<rbd_image_spec_t> images(count);
+  const int result = rbd_list2(pool.value().get(), images.data(), &count);
+  if (result < 0) return failure("list the pool " + name, result);
+  std::set<std::string> names;
+  for (std::size_t i = 0; i < count; ++i) names.insert(images[i].name);
+  rbd_image_spec_list_cleanup(images.data(), count);
+  return names;
+}
+
+Result<std::map<std::string, ImageFacts>> CephClient::describe(const std::string& name,
+                                                               const std::string& suffix,
+                                                               const std::set<std::string>& names) {
+  const auto pool = open_pool(cluster_, name);
+  if (!pool) return pool.error();
+  std::vector<rbd_image_spec_t> images(1);
+  std::size_t count = images.size();
+  int result = 0;
+  while ((result = rbd_list2(pool.value().get(), images.data(), &count)) == -ERANGE) {
+    images.resize(count);
+  }
+  if (result < 0) return failure("list the pool " + name, result);
+  std::vector<std::string> wanted;
+  for (std::size_t i = 0; i < count; ++i) {
+    const std::string image = images[i].name;
+    if (names.contains(image) || image.ends_with(suffix)) wanted.push_back(image);
+  }
+  rbd_image_spec_list_cleanup(images.data(), count);
+  std::map<std::string, ImageFacts> found;
+  for (const std::string& image : wanted) {
+    Image opened;
+    const Status status = opened.open(cluster_, name + "/" + image);
+    if (opened.open_result() == -ENOENT) continue;
+    const auto facts = status ? opened.facts() : status.error();
+    if (!facts) return facts.error();
+    found[image] = facts.value();
+  }
+  return found;
 }
 
 Status CephClient::rename(const std::string& name, const std::string& from, const std::string& to) {

@@ -37,6 +37,11 @@ struct PoolSpace {
   std::uint64_t free = 0;
 };
 
+struct ImageFacts {
+  std::uint64_t size = 0;  // bytes
+  std::string clone{};     // POOL/[NAMESPACE/]NAME of one of its clones; empty if it has none
+};
+
 // Opens the pool and the namespace of POOL/[NAMESPACE/]NAME. Returns 0 or a negative error number.
 [[nodiscard]] int open_pool_of(rados_t cluster, const std::string& spec, rados_ioctx_t& pool);
 
@@ -71,6 +76,11 @@ class CephClient {
   // Returns the space of one pool, which is zero if Ceph does not report it. Fails if the pool is
   // missing, or if this user may not list its images.
   [[nodiscard]] Result<PoolSpace> space_of(const std::string& pool);
+  // Returns the names of the images of a pool. Fails as space_of() does.
+  [[nodiscard]] Result<std::set<std::string>> list(const std::string& pool);
+  // Returns the facts of each image of the pool that is among `names` or ends with `suffix`.
+  [[nodiscard]] Result<std::map<std::string, ImageFacts>> describe(
+      const std::string& pool, const std::string& suffix, const std::set<std::string>& names);
   // Fails if an image with the new name exists.
   [[nodiscard]] Status rename(const std::string& pool, const std::string& from,
                               const std::string& to);

@@ -4,6 +4,7 @@
 // Ceph's libraries, and so that a call to a Ceph cluster that does not respond can be killed.
 #include <iostream>
 #include <iterator>
+#include <nlohmann/json.hpp>
 #include <sstream>
 #include <string>
 #include <vector>
@@ -20,6 +21,8 @@ constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONF
        clusterd-rbd open USER MONITORS CONFIG IMAGE...
        clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
        clusterd-rbd space USER MONITORS CONFIG POOL
+       clusterd-rbd list USER MONITORS CONFIG POOL
+       clusterd-rbd describe USER MONITORS CONFIG POOL SUFFIX [NAME...]
        clusterd-rbd rename USER MONITORS CONFIG POOL NAME NEW-NAME
        clusterd-rbd clone USER MONITORS CONFIG POOL NAME SNAPSHOT NEW-POOL NEW-NAME BYTES
        clusterd-rbd remove USER MONITORS CONFIG POOL NAME
@@ -39,6 +42,9 @@ open     Prints "rejected" if Ceph rejects the user or the key. Otherwise opens 
 release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
 space    Prints the size and the free bytes of the pool, or zeros if Ceph does not report them.
+list     Prints one line: each image of the pool followed by a slash, and then "listed".
+describe Prints a JSON object with the "size" and one "clone" of each image that has one of the
+         names or the suffix. Changes nothing.
 rename   Renames an image, and prints "renamed". Fails if the new name is taken.
 clone    Creates an image that shares the blocks of the snapshot, and prints "cloned".
 remove   Deletes an image with the snapshots of its VM, and prints "removed" even if it was missing.
@@ -107,6 +113,25 @@ Status print_space(rbd::CephClient& ceph, const std::string& pool) {
   return ok_status();
 }
 
+Status print_images(rbd::CephClient& ceph, const std::string& pool) {
+  const auto images = ceph.list(pool);
+  if (!images) return images.error();
+  for (const std::string& image : images.value()) std::cout << image << '/';
+  std::cout << "listed" << std::endl;
+  return ok_status();
+}
+
+Status describe_images(rbd::CephClient& ceph, const std::vector<std::string>& given) {
+  const auto images = ceph.describe(given[0], given[1], {given.begin() + 2, given.end()});
+  if (!images) return images.error();
+  nlohmann::json reply = nlohmann::json::object();
+  for (const auto& [name, image] : images.value()) {
+    reply[name] = {{"size", image.size}, {"clone", image.clone}};
+  }
+  std::cout << reply.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace) << std::endl;
+  return ok_status();
+}
+
 Status remove_image(rbd::CephClient& ceph, const std::string& pool, const std::string& image) {
   const auto removed = ceph.remove(pool, image);
   if (!removed) return removed.error();
@@ -125,8 +150,9 @@ Status clone_image(rbd::CephClient& ceph, const std::vector<std::string>& given)
 bool is_valid_call(const std::string& action, std::size_t arguments) {
   if (action == "inspect" || action == "open") return arguments >= 1;
   if (action == "release" || action == "remove") return arguments == 2;
+  if (action == "describe") return arguments >= 2;
   if (action == "clone") return arguments == 6;
-  if (action == "heartbeat") return arguments == 1;
+  if (action == "heartbeat" || action == "list") return arguments == 1;
   return (action == "space" && arguments == 1) || (action == "rename" && arguments == 3);
 }
 
@@ -136,7 +162,9 @@ Status run(rbd::CephClient& ceph, const std::string& action,
   if (action == "open") return open_images(ceph, given);
   if (action == "release") return release(ceph, given[0], given[1]);
   if (action == "space") return print_space(ceph, given[0]);
+  if (action == "list") return print_images(ceph, given[0]);
   if (action == "remove") return remove_image(ceph, given[0], given[1]);
+  if (action == "describe") return describe_images(ceph, given);
   if (action == "clone") return clone_image(ceph, given);
   const Status renamed = ceph.rename(given[0], given[1], given[2]);
   if (renamed) std::cout << "renamed" << std::endl;

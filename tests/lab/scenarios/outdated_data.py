@@ -133,7 +133,11 @@ def switch_over_beside_an_old_copy(lab):
 def keep_points(lab):
     home, first, second = lab.home, lab.first, lab.second
     disk = os.path.join(lab.shared, "vm2.img")
-    lab.declare("vm2", disk, first.policy(keep={"last": 1}), MISSING_BRIDGE)
+    home.node("n1").run(["ip", "link", "add", "absent0", "up", "type", "bridge"])
+    lab.declare("vm2", disk, first.policy(keep={"last": 1}) + "\n    state: stopped",
+                MISSING_BRIDGE)
+    home.node("n1").run(["ip", "link", "delete", "absent0"])
+    home.ctl_result("n1", "vm", "start", "vm2", "--no-wait")
     wait_until(lambda: notices.has(view.events(home, "n1"), "vm_start_failed", vm="vm2"), DEADLINE,
                "the start of vm2 has failed", 0.2)
 

@@ -67,6 +67,8 @@ std::vector<Event> sample_events() {
       VolumeJobProgressed{op, 40},
       VolumeJobEnded{op, VolumeOutcome::created, 1ULL << 30},
       PoolChecked{"nfs", {"", 1ULL << 40, 1ULL << 39}},
+      VolumesSurveyed{{.revision = 7, .dependents = {{{"nfs", "base"}, "/srv/top"}}}},
+      Inspected{3, {.storages = {{"nfs", {"", {"web-vda.qcow2"}}}}}},
       ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},
@@ -106,9 +108,7 @@ std::vector<Event> sample_events() {
       ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}},
       LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}};
   for (const Event& event : guest_events(vm)) events.push_back(event);
-  for (const Message& message : sample_messages()) {
-    events.push_back(Delivered{n2, message, Digest(6)});
-  }
+  for (const Message& one : sample_messages()) events.push_back(Delivered{n2, one, Digest(6)});
   return events;
 }
 

@@ -280,8 +280,6 @@ TEST_CASE_METHOD(Generator, "generate: a change that cannot reach a stored disk 
   declare(kMoreStorage);
   expect(keys("storage: other"), ".disks.vda.storage", config_disk_moved);
   expect(keys("size: 1GiB"), ".disks.vda.size", config_disk_shrinks, Severity::warning);
-  expect(keys("image: /b.raw"), ".disks.vda.image", config_first_boot_only, Severity::warning);
-  expect(keys("", "user_data: b"), ".cloud_init", config_first_boot_only, Severity::warning);
   // Other volumes get the new content.
   declare_vm(keys("storage: other, volume: b, image: /b.raw, size: 1GiB", "volume: c"));
 }

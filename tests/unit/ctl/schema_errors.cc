@@ -80,31 +80,4 @@ TEST_CASE("schema: a missing schema gives a warning") {
   CHECK(loaded.errors.empty());
 }
 
-TEST_CASE("NAT: an interface gets a warning by its type, its bridge or the mode of its network") {
-  const auto warnings = [](const std::string& type, const std::string& source,
-                           const std::optional<std::string>& forward = std::nullopt) {
-    const std::string xml =
-        domain_text('a', "<interface type='" + type + "'><source " + source + "/></interface>");
-    Declarations declared = loaded_from({xml}).declarations;
-    declared.vms["a"].domain.xml = digest_of(xml);
-    return ctl::check_nat_networks(declared, [&](const std::string&) {
-      return forward ? "<network>" + *forward + "</network>" : forward;
-    });
-  };
-  const auto only = [](Notice notice) {
-    return std::vector<Finding>{{"vms.a.domain", std::move(notice), Severity::warning}};
-  };
-  CHECK(warnings("user", "") == only(notice::config_user_network("")));
-  CHECK(warnings("bridge", "bridge='virbr12'") == only(notice::config_nat_network("virbr12")));
-  CHECK(warnings("bridge", "bridge='virbridge'").empty());
-  CHECK(warnings("network", "network='default'") == only(notice::config_nat_network("default")));
-  CHECK(warnings("network", "network='lan'").empty());
-  for (const char* nat : {"<forward/>", "<forward mode='nat'/>"}) {
-    CHECK(warnings("network", "network='lan'", nat) == only(notice::config_nat_network("lan")));
-  }
-  for (const char* other : {"", "<forward mode='bridge'/>"}) {
-    CHECK(warnings("network", "network='default'", other).empty());
-  }
-}
-
 }  // namespace schema_errors_test

@@ -7,6 +7,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/model/vm/need_notice.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -114,40 +115,7 @@ Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& v
   const std::string& detail = problem.detail;
   const auto found = needs.find(problem.need);
   if (found == needs.end()) return notice::external_message(detail);  // from a saved status
-  const Need& need = found->second;
-  std::string kind(yaml_value(need.kind));
-  switch (problem.cause) {
-    case CheckCause::none:
-    case CheckCause::undetermined:
-      break;
-    case CheckCause::storage_unproven:
-      return notice::need_storage_unproven(need.name, detail);
-    case CheckCause::contended:
-      return notice::need_contended();
-    case CheckCause::timeout:
-      return notice::need_check_timeout(kind, need.name);
-    case CheckCause::rejected:
-      return notice::need_rejected(detail);
-    case CheckCause::in_use:
-      return notice::need_in_use(kind, need.name, detail);
-    case CheckCause::insufficient:
-      return notice::need_insufficient(Bytes{need.bytes}, need.name);
-    case CheckCause::unreachable:
-      return notice::need_unreachable(kind, need.name, detail);
-    case CheckCause::read_only:
-      return notice::need_read_only(kind, need.name, detail);
-    case CheckCause::no_access:
-      return notice::need_no_access(kind, need.name, detail);
-    case CheckCause::inactive:
-      return notice::need_inactive(kind, need.name, detail);
-    case CheckCause::missing:
-      return notice::need_missing(kind, need.name, detail);
-    case CheckCause::no_uplink:
-      return notice::need_no_uplink(kind, need.name, detail);
-    case CheckCause::different_storage:
-      return notice::need_different_storage(need.name, vm.name);
-  }
-  return notice::need_undetermined(kind, need.name, detail);
+  return describe_need(found->second, problem.cause, detail, vm.name);
 }
 
 std::vector<Notice> describe_problems(const ClusterState& state, const VmState& vm, NodeId node) {

@@ -363,7 +363,7 @@ TEST_CASE("resource checks: a VLAN on a Linux bridge needs filtering and a libvi
   unsigned long version = 0;
   REQUIRE(virGetVersion(&version, nullptr, nullptr) == 0);
   const bool is_old = version < 11'000'000;
-  CHECK(cause_with('0') == (is_old ? CheckCause::insufficient : CheckCause::inactive));
+  CHECK(cause_with('0') == CheckCause::insufficient);
   CHECK(cause_with('1') == (is_old ? CheckCause::insufficient : CheckCause::none));
 }
 

@@ -1,0 +1,31 @@
+#include "clusterd/ctl/config/ask_nodes.h"
+
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/os/image_file.h"
+
+namespace clusterd::ctl {
+
+config::NodeFacts ask_nodes(const Options& options, const Questions& questions) {
+  config::NodeFacts facts{questions};
+  if (questions.empty()) return facts;
+  const ControlReply reply = send_request(options, AskNodes{questions});
+  auto report = from_bytes<InquiryReport>(reply.payload);
+  if (reply.code != ReplyCode::done || !report) {
+    facts.report.not_asked =
+        reply.notices.empty() ? notice::ctl_reply_unreadable() : reply.notices.front();
+    return facts;
+  }
+  facts.report = std::move(*report);
+  if (facts.report.not_asked) return facts;
+  for (const auto& [key, image] : questions.images) {
+    if (const auto found = fingerprint_local_image(image.path, !options.host.empty())) {
+      facts.local_images[image.path] = *found;
+    }
+  }
+  return facts;
+}
+
+}  // namespace clusterd::ctl
