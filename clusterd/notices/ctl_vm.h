@@ -44,6 +44,7 @@ CLUSTERD_NOTICE(clone_snapshot_exists, (vm, snapshot, clone),
                 "An earlier clone has left the snapshot {snapshot} of {vm}. To complete that "
                 "clone, apply {clone}.yaml, or add --snapshot {snapshot}. Otherwise delete the "
                 "snapshot");
+CLUSTERD_NOTICE(clone_awaits_others, (vm), "Waiting until other clones of {vm} are complete");
 CLUSTERD_NOTICE(clone_snapshot_remains, (vm, snapshot),
                 "When the clone is complete, run `clusterctl vm snapshot delete {vm} {snapshot}`");
 CLUSTERD_NOTICE(clone_keeps_guest_identity, (clone, vm),

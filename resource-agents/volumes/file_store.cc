@@ -8,10 +8,12 @@
 #include <cstdio>
 #include <filesystem>
 
+#include "clusterd/model/vm/stale_files.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/block/image/destination.h"
+#include "resource-agents/volumes/image_check.h"
 #include "resource-agents/volumes/source_image.h"
 #include "resource-agents/volumes/stores.h"
 
@@ -55,18 +57,11 @@ class FileVolume final : public VolumeStore {
   Status discard_partial() override { return unlink(partial_); }
 
   Result<ExistingVolume> examine() override {
-    std::string magic(4, '\0');
     {
       const block::ActingAs acting(image_.user);
       const Descriptor file(::open(path(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
       if (!file && errno == ENOENT) return ExistingVolume{};
-      if (!file || ::pread(file.get(), magic.data(), magic.size(), 0) < 0) {
-        return system_error("cannot read " + image_.path, errno);
-      }
-    }
-    // The format is never probed for a guest, which can write any header to a raw disk.
-    if (image_.format == "raw" && magic == "QFI\xfb") {
-      return Error{image_.path + " seems to be a qcow2 image, so its name must end in .qcow2"};
+      if (!file) return system_error("cannot read " + image_.path, errno);
     }
     block::DiskImage foreign = image_;
     foreign.confinement = block::Confinement::read_only;
@@ -130,7 +125,8 @@ OpenedStore open_file_store(const block::JobContext& context, const StoragePool&
   auto image = find_file(context.session, pool, volume);
   if (!image) return image.error();
   return OpenedStore(std::make_unique<FileVolume>(context, std::move(image).value(),
-                                                  pool.directory + "/." + volume + ".partial"));
+                                                  pool.directory + "/." + volume +
+                                                      std::string(kPartialFileSuffix)));
 }
 
 Result<FreeSpace> measure_directory(libvirt::Session& session, const CheckPool& request) {

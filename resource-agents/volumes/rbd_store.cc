@@ -5,6 +5,7 @@
 
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/generated_domain.h"
+#include "clusterd/model/vm/stale_files.h"
 #include "resource-agents/block/image/destination.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/disks/rbd_tool.h"
@@ -39,7 +40,7 @@ class RbdVolume final : public VolumeStore {
   RbdVolume(const block::JobContext& context, StoragePool pool, block::DiskImage image)
       : context_(context), pool_(std::move(pool)), image_(std::move(image)), partial_(image_) {
     // No declared volume has this character.
-    partial_.options["file"]["image"] = name_of(image_) + "+partial";
+    partial_.options["file"]["image"] = name_of(image_) + std::string(kPartialImageSuffix);
   }
 
   Status discard_partial() override { return remove_image(partial_, kWatcherSeconds); }
@@ -109,12 +110,38 @@ OpenedStore open_rbd_store(const block::JobContext& context, const StoragePool& 
   return OpenedStore(std::make_unique<RbdVolume>(context, pool, std::move(image).value()));
 }
 
+Result<std::map<std::string, RbdImageFacts>> describe_rbd_images(libvirt::Session& session,
+                                                                 const StoragePool& pool,
+                                                                 std::vector<std::string> images) {
+  images.insert(images.begin(), {pool.rbd->pool, std::string(kPartialImageSuffix)});
+  const auto line = call_ceph(session, pool, "describe", images, std::chrono::minutes(5));
+  if (!line) return line.error();
+  const auto reply = nlohmann::json::parse(line.value(), nullptr, false);
+  if (!reply.is_object()) return Error{"clusterd-rbd has printed " + line.value()};
+  std::map<std::string, RbdImageFacts> found;
+  for (const auto& [name, image] : reply.items()) {
+    found[name] = {image.value("size", std::uint64_t{0}), image.value("clone", "")};
+  }
+  return found;
+}
+
 Result<FreeSpace> measure_rbd_pool(libvirt::Session& session, const StoragePool& pool) {
   const auto line = call_ceph(session, pool, "space", {pool.rbd->pool});
   if (!line) return line.error();
   FreeSpace space;
   if (std::istringstream(line.value()) >> space.size >> space.free) return space;
   return Error{"clusterd-rbd has printed " + line.value()};
+}
+
+Result<std::set<std::string>> list_rbd_pool(libvirt::Session& session, const StoragePool& pool) {
+  const auto line = call_ceph(session, pool, "list", {pool.rbd->pool});
+  if (!line) return line.error();
+  std::istringstream text(line.value());
+  std::set<std::string> names;
+  std::string name;
+  while (std::getline(text, name, '/') && !text.eof()) names.insert(name);
+  if (name != "listed") return Error{"the pool has too many images"};
+  return names;
 }
 
 }  // namespace clusterd::volumes

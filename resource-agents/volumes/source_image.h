@@ -1,5 +1,5 @@
 // SourceImage: the content of a new volume. An image may come from anywhere, so only a qemu-nbd
-// that can reach no other file parses it. Every call can block.
+// that can reach no other file converts qcow2. Every call can block.
 #pragma once
 
 #include <cstdint>
@@ -12,22 +12,14 @@
 #include "clusterd/model/vm/volume.h"
 #include "clusterd/os/free_space.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/volumes/image_check.h"
 
 namespace clusterd::volumes {
 
-// Fails if this node has no such file or block device.
-[[nodiscard]] Status check_image_present(const block::JobContext& context, const std::string& path);
-
-// Takes the JSON of `qemu-img info`, and fails if the image has a backing file or a data file. A
-// guest would see that file, which can be any of the host.
-[[nodiscard]] Status check_standalone(const nlohmann::json& info, const std::string& path);
-
 class SourceImage {
  public:
-  // Opens a qcow2 or raw image; a name that ends in .raw is not probed. Fails for any other format,
-  // for an image that refers to another file, and for one that a QEMU may be writing.
-  [[nodiscard]] static Result<SourceImage> open(const block::JobContext& context,
-                                                const std::string& path);
+  // Precondition: the check has found no cause. Every copy fails if the file has changed since.
+  SourceImage(const block::JobContext& context, const CheckedImage& checked);
   // Makes an ISO image with these files, for cloud-init's NoCloud data source. Fails if xorriso
   // does.
   [[nodiscard]] static Result<SourceImage> pack_seed(
@@ -53,19 +45,25 @@ class SourceImage {
                             const std::function<Result<FreeSpace>()>& measure) const;
 
  private:
-  // Runs `qemu-img convert`. The last of `arguments` is the source.
+  SourceImage(const block::JobContext& context, block::DiskImage image, std::uint64_t size)
+      : context_(context), image_(std::move(image)), size_(size) {}
+
+  // Starts `server_`, unless it runs.
+  [[nodiscard]] Status serve() const;
+  // Returns whether the qemu-img that writes `target` may open `image_` itself.
+  [[nodiscard]] bool is_readable_for(const block::DiskImage& target) const;
+  // Runs `qemu-img convert` with these options.
   [[nodiscard]] Status convert(const block::JobContext& context, std::vector<std::string> arguments,
-                               const block::DiskImage& target, std::uint64_t begin,
+                               block::DiskImage target, std::uint64_t begin,
                                std::uint64_t end) const;
 
-  SourceImage(const block::JobContext& context, block::DiskServer server, std::uint64_t size)
-      : context_(context), server_(std::move(server)), size_(size) {}
-
   const block::JobContext& context_;
-  block::DiskServer server_;
+  block::DiskImage image_;
   std::uint64_t size_;
+  mutable std::optional<block::DiskServer> server_;
+  std::optional<CheckedImage> checked_;
   std::optional<CloneSource> snapshot_;
-  std::optional<block::DiskImage> file_;  // that has the snapshot, if it still has the same size
+  bool needs_server_ = true;  // otherwise the content is trusted, or is not parsed
 };
 
 }  // namespace clusterd::volumes

@@ -5,7 +5,9 @@
 #include <algorithm>
 
 #include "clusterd/base/units.h"
+#include "resource-agents/volumes/image_check.h"
 #include "resource-agents/volumes/source_image.h"
+#include "resource-agents/volumes/survey.h"
 #include "resource-agents/volumes/volume_store.h"
 
 namespace clusterd::volumes {
@@ -31,29 +33,51 @@ class VolumeCreation {
       if (volume.has_data && !request_.may_exist && !(is_lun && content_.is_empty())) {
         return {request_.op, VolumeOutcome::unexpected};
       }
+      if (const Status sound = volume.has_data ? check_found() : ok_status(); !sound) {
+        return failure(sound.error());
+      }
       const bool is_new = !volume.has_data && request_.may_create;
       return {request_.op, is_new ? VolumeOutcome::created : VolumeOutcome::found, volume.size};
     }
     if (request_.only_clean_up) return failure(Error{"the job was cancelled"});
     if (!request_.may_create) return {request_.op, VolumeOutcome::missing};
     if (content_.is_empty()) return create(nullptr, volume);
-    if (!content_.image.empty()) {
-      const Status present = check_image_present(context_, content_.image);
-      if (!present) return {request_.op, VolumeOutcome::unable, 0, present.error().message};
-    }
+    if (!content_.image.empty()) return copy_image(volume);
     if (const auto& saved = request_.source) {
       const auto reached = open_store(context_, saved->pool, {.volume = saved->volume});
       if (!reached) return {request_.op, VolumeOutcome::unable, 0, reached.error().message};
     }
-    auto source = request_.source         ? SourceImage::open_snapshot(context_, *request_.source)
-                  : content_.seed.empty() ? SourceImage::open(context_, content_.image)
-                                          : SourceImage::pack_seed(context_, content_.seed);
+    auto source = request_.source ? SourceImage::open_snapshot(context_, *request_.source)
+                                  : SourceImage::pack_seed(context_, content_.seed);
     return source ? create(&source.value(), volume) : failure(source.error());
   }
 
  private:
   VolumeJobEnded failure(const Error& error) const {
     return {request_.op, VolumeOutcome::failed, 0, error.message};
+  }
+
+  // The disks of a known VM, or of one that is rebuilt, have worked as they are.
+  Status check_found() const {
+    const VolumeOrder& order = request_.order;
+    const auto volume =
+        find_volume(context_.session, request_.pool, order.volume.name, order.source);
+    if (!volume) return volume.error();
+    return check_existing_volume(context_, volume.value(), order.format,
+                                 order.may_exist || request_.has_existed || !content_.is_empty());
+  }
+
+  VolumeJobEnded copy_image(const ExistingVolume& volume) {
+    const VolumeOrder& order = request_.order;
+    const CheckedImage checked =
+        check_source_image(context_, content_.image, order.format, order.fingerprint);
+    const ImageAnswer& answer = checked.answer;
+    if (answer.cause == CheckCause::rejected) return failure(Error{answer.detail});
+    if (answer.cause != CheckCause::none) {
+      return {request_.op, VolumeOutcome::unable, 0, answer.detail};
+    }
+    const SourceImage source(context_, checked);
+    return create(&source, volume);
   }
 
   VolumeJobEnded create(const SourceImage* source, const ExistingVolume& volume) {
@@ -84,7 +108,8 @@ VolumeJobEnded run_volume_job(const block::JobContext& context, const RunVolumeJ
   if (request.order.action == VolumeAction::create) {
     return VolumeCreation(context, request, *store.value()).run();
   }
-  const Status removed = store.value()->remove();
+  Status removed = check_unneeded(context.session, request.survey);
+  if (removed) removed = store.value()->remove();
   if (removed) return {request.op, VolumeOutcome::deleted};
   return {request.op, VolumeOutcome::failed, 0, removed.error().message};
 }

@@ -27,7 +27,7 @@ class VolumeStore {
 
   // Removes what an unfinished create() has left, on any node. Does nothing otherwise.
   [[nodiscard]] virtual Status discard_partial() = 0;
-  // Fails if the storage gives no definite answer, or if a file is not in the format of its name.
+  // Fails if the storage gives no definite answer, or if a qcow2 file is not standalone.
   [[nodiscard]] virtual Result<ExistingVolume> examine() = 0;
   // Creates the volume with the content of `source`, or else with zeros. examine() finds data only
   // once all of it is durable. Precondition: examine() has found none.

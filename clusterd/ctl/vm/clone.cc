@@ -1,10 +1,16 @@
 // `clusterctl vm clone`: writes the YAML of a VM whose disks come from a snapshot, and applies it.
+#include <fmt/core.h>
+
 #include <algorithm>
+#include <chrono>
+#include <thread>
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/config/guest_clone.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/adoption.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/snapshot.h"
@@ -19,6 +25,7 @@ namespace clusterd::ctl {
 namespace {
 
 constexpr std::size_t kLongestName = 63;  // see is_name()
+constexpr std::string_view kCloneSnapshotPrefix = "clone-";
 
 struct CloneArguments {
   std::string source;
@@ -32,37 +39,26 @@ struct CloneArguments {
   bool dry_run = false;
 };
 
-// A static address must not exist twice, so an interface without a new one uses DHCP.
-std::optional<Notice> renew_networks(VmHardware& hardware, const CloneArguments& given) {
-  for (auto& [name, network] : hardware.networks) {
-    network.mac.clear();
-    network.address.clear();
-  }
-  for (const std::string& text : given.addresses) {
-    const std::size_t equals = text.find('=');
-    const auto network = equals == text.npos ? hardware.networks.begin()
-                                             : hardware.networks.find(text.substr(0, equals));
-    if (network == hardware.networks.end()) return notice::clone_no_network(given.source, text);
-    network->second.address.push_back(text.substr(equals + 1));
-  }
-  bool is_first = true;
-  for (auto& [name, network] : hardware.networks) {
-    if (network.address.empty()) {
-      network.gateway.clear();
-      network.dns.clear();
-    } else if (std::exchange(is_first, false)) {
-      if (!given.gateways.empty()) network.gateway = given.gateways;
-      if (!given.name_servers.empty()) network.dns = given.name_servers;
-    }
-  }
-  return std::nullopt;
+// Two long names with the same beginning must not share a snapshot.
+std::string snapshot_name_for(const std::string& clone) {
+  const std::string name = std::string(kCloneSnapshotPrefix) + clone;
+  if (name.size() <= kLongestName) return name;
+  const std::string suffix = fmt::format("-{:08x}", digest_of(clone).value >> 32);
+  return name.substr(0, kLongestName - suffix.size()) + suffix;
+}
+
+bool is_step_of_clone(const TaskReport& one) {
+  using enum TaskKind;
+  const TaskKind kind = one.task.kind;
+  return !one.task.ended && (kind == snapshot || kind == create_volume || kind == delete_snapshot);
 }
 
 // Policies that name the source, such as the address of its checks, must not reach the clone. Its
 // profile has those that VMs share. `snapshot` is null if it has yet to be taken.
 std::variant<VmDeclaration, Notice> declare_clone(const VmDeclaration& source,
                                                   const CloneArguments& given,
-                                                  const DiskSnapshot* snapshot) {
+                                                  const DiskSnapshot* snapshot,
+                                                  bool never_started) {
   VmDeclaration clone{.profile = source.profile, .hardware = source.hardware};
   clone.policy.memory = source.policy.memory;
   clone.policy.vcpus = source.policy.vcpus;
@@ -85,10 +81,13 @@ std::variant<VmDeclaration, Notice> declare_clone(const VmDeclaration& source,
             .storage = given.storage.empty() ? disk.storage : given.storage,
             .from = given.source + "@" + given.snapshot};
   }
+  const config::GuestCloning guest{given.source, never_started, given.addresses, given.gateways,
+                                   given.name_servers};
+  if (auto problem = config::renew_guest(hardware, guest)) return *problem;
   if (auto& seed = hardware.cloud_init) {
-    *seed = {.ssh_keys = seed->ssh_keys, .storage = given.storage.empty() ? seed->storage : ""};
+    seed->volume.clear();
+    if (!given.storage.empty()) seed->storage.clear();
   }
-  if (auto problem = renew_networks(hardware, given)) return *problem;
   return clone;
 }
 
@@ -96,7 +95,7 @@ class Cloning {
  public:
   Cloning(const Options& options, CloneArguments given)
       : options_(options), given_(std::move(given)), takes_snapshot_(given_.snapshot.empty()) {
-    if (takes_snapshot_) given_.snapshot = ("clone-" + given_.clone.name).substr(0, kLongestName);
+    if (takes_snapshot_) given_.snapshot = snapshot_name_for(given_.clone.name);
   }
 
   ApplyResult run() {
@@ -109,6 +108,7 @@ class Cloning {
     if (!source().hardware.is_set()) return rejected(notice::clone_needs_hardware(given_.source));
     if (auto failed = check_vm_name_free(options_, name)) return {*failed};
     if (auto failed = find_snapshot_to_copy()) return {*failed};
+    if (auto failed = find_whether_started()) return {*failed};
     if (takes_snapshot_ && snapshot_) {
       return rejected(notice::clone_snapshot_exists(given_.source, given_.snapshot, name));
     }
@@ -139,8 +139,18 @@ class Cloning {
     return std::nullopt;
   }
 
+  std::optional<ControlReply> find_whether_started() {
+    const auto fetched = fetch_status(options_);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+    never_started_ = std::ranges::any_of(std::get<StatusReport>(fetched).vms, [&](const auto& vm) {
+      return vm.name == given_.source && vm.never_started;
+    });
+    return std::nullopt;
+  }
+
   std::variant<std::string, ControlReply> clone_yaml() const {
-    const auto declared = declare_clone(source(), given_, snapshot_ ? &*snapshot_ : nullptr);
+    const auto declared =
+        declare_clone(source(), given_, snapshot_ ? &*snapshot_ : nullptr, never_started_);
     if (const auto* problem = std::get_if<Notice>(&declared)) return rejected(*problem).reply;
     Configuration only;
     only.vms.insert_or_assign(given_.clone.name, std::get<VmDeclaration>(declared));
@@ -163,16 +173,43 @@ class Cloning {
     return result;
   }
 
+  // A VM has few snapshots, and each parallel clone takes one. Those of abandoned clones never go
+  // away, so the wait ends when the cluster has not worked on any clone for a while.
+  ControlReply take_snapshot(const SnapshotCommand& command) const {
+    using Clock = std::chrono::steady_clock;
+    constexpr Duration kLongestIdle = std::chrono::seconds(30);
+    const auto is_temporary = [](const SnapshotReport& one) {
+      return one.snapshot.name.starts_with(kCloneSnapshotPrefix);
+    };
+    const auto is_full = [](const Notice& one) { return one == notice::snapshot_limit_reached; };
+    ProgressBar bar(options_);
+    for (auto worked = Clock::now();; std::this_thread::sleep_for(std::chrono::seconds(1))) {
+      ControlReply taken = run_long_task(options_, command);
+      if (std::ranges::none_of(taken.notices, is_full)) return taken;
+      const auto listed = fetch_snapshots(options_, given_.source);
+      const auto fetched = fetch_status(options_);
+      const auto* list = std::get_if<SnapshotListReport>(&listed);
+      const auto* status = std::get_if<StatusReport>(&fetched);
+      if (list == nullptr || status == nullptr) return taken;
+      const bool stays_full = list->snapshots.size() >= kSnapshotsPerVm &&
+                              std::ranges::none_of(list->snapshots, is_temporary);
+      if (std::ranges::any_of(status->tasks, is_step_of_clone)) worked = Clock::now();
+      if (stays_full || Clock::now() - worked > kLongestIdle) return taken;
+      bar.show(render(notice::clone_awaits_others(given_.source)), 0, 0);
+    }
+  }
+
   // The snapshot stays as long as the file needs it to complete the clone.
   ApplyResult copy_present_disks() {
     SnapshotCommand command{SnapshotAction::create, given_.source, given_.snapshot,
                             "For `vm clone " + given_.source + " " + given_.clone.name + "`"};
-    const ControlReply taken = run_long_task(options_, command);
+    const ControlReply taken = take_snapshot(command);
     if (taken.code != ReplyCode::done) return {{taken.code, taken.notices}};
     for (const Notice& line : taken.notices) {
       if (!options_.json) print_text(render(line) + "\n");
     }
-    const auto failed = find_snapshot_to_copy();
+    auto failed = find_snapshot_to_copy();
+    if (!failed) failed = find_whether_started();  // it may have started before the snapshot
     ApplyResult result = failed ? ApplyResult{*failed} : declare();
     std::vector<Notice>& notices = result.reply.notices;
     const auto is_unfinished = [](const Notice& one) { return one == notice::create_unfinished; };
@@ -191,6 +228,7 @@ class Cloning {
   const bool takes_snapshot_;
   Configuration config_;
   std::optional<DiskSnapshot> snapshot_;
+  bool never_started_ = false;
 };
 
 }  // namespace
@@ -216,6 +254,8 @@ Command vm_clone_command() {
         .needs = "--address"},
        {"--to", &given.clone.directory,
         "Directory for the YAML file (default: the current directory)"},
+       adopt_argument(given.clone.identities.adopt),
+       new_argument(given.clone.identities.fresh),
        {"--start", &given.start, "Start the copy"},
        {"--no-wait", &given.clone.no_wait, "Return as soon as the copy is declared"},
        {"--dry-run", &given.dry_run, "Only print the YAML"}},

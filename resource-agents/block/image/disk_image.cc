@@ -93,6 +93,17 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
   return helper::launch(qemu_tool_sandbox(context, image), std::move(request));
 }
 
+// Warnings, such as those of Ceph, may precede the JSON.
+Result<nlohmann::json> parse_qemu_img_output(const std::string& command,
+                                             const std::string& output) {
+  const std::string text = "\n" + output;
+  const std::size_t start =
+      std::min({text.find("\n{\n"), text.find("\n[\n"), text.find("\n[{"), text.size()});
+  nlohmann::json parsed = nlohmann::json::parse(text.substr(start), nullptr, false);
+  if (parsed.is_discarded()) return Error{"qemu-img " + command + " has an invalid output"};
+  return parsed;
+}
+
 // Takes the directory back from QEMU's user, who could lead root to another server with a link.
 bool reclaim_socket(const std::string& directory, const std::string& socket) {
   struct stat status {};
@@ -198,13 +209,26 @@ Result<nlohmann::json> query_qemu_img(const JobContext& context, const DiskImage
   arguments.insert(arguments.begin(), "--output=json");
   const auto output = run_qemu_img(context, image, command, arguments);
   if (!output) return output.error();
-  // Warnings, such as those of Ceph, may precede the JSON.
-  const std::string text = "\n" + output.value();
-  const std::size_t start =
-      std::min({text.find("\n{\n"), text.find("\n[\n"), text.find("\n[{"), text.size()});
-  nlohmann::json parsed = nlohmann::json::parse(text.substr(start), nullptr, false);
-  if (parsed.is_discarded()) return Error{"qemu-img " + command + " has an invalid output"};
-  return parsed;
+  return parse_qemu_img_output(command, output.value());
+}
+
+Result<nlohmann::json> check_qcow2(const JobContext& context, const DiskImage& image) {
+  auto spawned = spawn_qemu_tool(context, image, {"/usr/bin/qemu-img", "check"},
+                                 {"--output=json", image.name()});
+  if (!spawned) return spawned.error();
+  ChildProcess process = std::move(spawned).value();
+  // The JSON follows one line for each finding.
+  std::string output;
+  const auto keep_end = [&](std::string_view text) {
+    output += text;
+    if (output.size() > kMaxQemuOutput) output.erase(0, kMaxQemuOutput / 2);
+  };
+  const auto ended =
+      helper::supervise(process, keep_end, watch_qemu_tool(context, process, "qemu-img check"));
+  if (!ended) return ended.error();
+  auto parsed = parse_qemu_img_output("check", output);
+  if (parsed || ended.value()) return parsed;
+  return Error{"qemu-img check failed: " + last_lines(output, 300)};
 }
 
 Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image) {

@@ -80,6 +80,9 @@ struct DiskImage {
                                                     const std::string& command,
                                                     std::vector<std::string> arguments);
 
+// Returns the JSON of `qemu-img check`, whatever it has found. Fails if there is none.
+[[nodiscard]] Result<nlohmann::json> check_qcow2(const JobContext& context, const DiskImage& image);
+
 // Returns the size and the persistent bitmaps of an image. Takes no lock. The bitmaps are not
 // proven to be complete; see inspect_tracked_image().
 [[nodiscard]] Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& image);

@@ -119,7 +119,7 @@ class Cases:
         self.create("db", "--volume", path.name)
         wait_until(lambda: path.read_bytes() == after_boot(content), DEADLINE, "db has booted", 0.5)
         self.reject("config_duplicate_disk", "--volume", path.name)
-        self.reject("volume_image_in_use", "--image", path)
+        self.reject("image_rejected", "--image", path)
         self.reject("volume_missing", "--volume=absent.raw")
         self.stop("db")
 
@@ -168,8 +168,8 @@ class Cases:
         os.lchown(foreign, 1000, 1000)
         for image in (make_image(self.home / "overlay.qcow2", backing=secret), split, flat, foreign,
                       make_image(self.home / "sparse.vmdk", "vmdk"),
-                      make_image(self.home / "cloud.raw.xz", "raw")):
-            self.reject("volume_job_failed", "--image", image)
+                      make_image(self.home / "blank.raw", "raw")):
+            self.reject("image_rejected", "--image", image)
         plain = self.home / "plain.qcow2"
         system.run(["qemu-img", "convert", "-fraw", "-Oqcow2", self.image, plain])
         (self.home / "latest.qcow2").symlink_to(plain)
@@ -179,8 +179,8 @@ class Cases:
 
     def rejections(self):
         """invalid requests leave nothing behind"""
-        self.reject("volume_job_failed", "--image", self.image, "--size=1MiB")
-        self.reject("volume_job_failed", "--image", self.home / "absent.qcow2")
+        self.reject("plan_image_too_large", "--image", self.image, "--size=1MiB")
+        self.reject("image_missing", "--image", self.home / "absent.qcow2")
         (self.home / "id_ed25519").write_text(PRIVATE_KEY)
         self.reject("create_not_public_key", "--disk=4MiB", "--ssh-key", self.home / "id_ed25519")
         self.reject("admission_denied", "--image", self.image, memory="4GiB")
@@ -191,7 +191,8 @@ class Cases:
         public.mkdir()
         public.chmod(0o777)
         require_applied(self.cluster, storage={"public": {"directory": str(public)}})
-        self.reject("volume_job_failed", "--disk=4MiB", storage="public")
+        self.reject("identity_uuid_or_new", "--disk=4MiB", storage="public")
+        self.reject("volume_job_failed", "--disk=4MiB", "--new=bad", storage="public")
         expect(not list(public.iterdir()), "a directory that all users can write stays empty")
 
         (self.storage / "link.qcow2").symlink_to(self.home / "target")
@@ -224,14 +225,17 @@ class Cases:
 
     def changed_image(self):
         """a volume from an unfinished apply is not used for another image"""
-        other, absent = str(self.home / "other.raw"), str(self.home / "absent.raw")
-        content = write_sector_image(other)
-        reply = apply(self.cluster,
-                      vms={"half": stopped_vm(vda={"image": self.image}, vdb={"image": absent})})
+        image = self.home / "replaced.raw"
+        image.write_bytes(self.content)
+        (self.storage / "link").symlink_to(self.home / "absent")  # only the job fails on this
+        reply = apply(self.cluster, vms={
+            "half": stopped_vm(vda={"image": str(image)},
+                               vdb={"volume": "link", "size": "4MiB"})})
         expect(reply.rejected("volume_job_failed") and reply.has("volumes_kept"), f"{reply}")
         expect("half" not in view.vms(self.cluster, "n1"), "the VM is not declared")
         volume = f"shared/{self.file_of('half').name}"
-        changed = {"half": stopped_vm(vda={"image": other})}
+        content = write_sector_image(image)
+        changed = {"half": stopped_vm(vda={"image": str(image)})}
         reply = apply(self.cluster, vms=changed)
         expect(reply.rejected("config_volume_outdated", volume=volume), f"{reply}")
         expect(read_image(self.file_of("half")) == self.content, "the volume is unchanged")
@@ -296,6 +300,8 @@ class Cases:
             block = os.urandom(1 << 20)
             with path.open("wb") as file:
                 file.writelines(b"%8d" % number + block[8:] for number in range(LARGE_MIB))
+                file.seek(0)
+                file.write(BOOT_SECTOR)
         return str(path)
 
     def stall_copy(self, pool, vms):

@@ -28,6 +28,11 @@ struct Bench {
     REQUIRE(block::create_image(context, target, kSize));
   }
 
+  [[nodiscard]] Result<SourceImage> open_image() const {
+    const CheckedImage checked = check_source_image(context, image, ImageFormat::raw);
+    if (checked.answer.cause != CheckCause::none) return Error{checked.answer.detail};
+    return SourceImage(context, checked);
+  }
   [[nodiscard]] Status fill(const Result<SourceImage>& source) const {
     REQUIRE(source);
     return source.value().fill(target.image, [] { return kAmple; });
@@ -68,7 +73,7 @@ struct Bench {
 TEST_CASE_METHOD(Bench, "A new volume cannot be redirected to a file of the host") {
   const std::string& path = target.image.path;
   SECTION("it is undisturbed") {
-    REQUIRE(fill(SourceImage::open(context, image)));
+    REQUIRE(fill(open_image()));
     CHECK((filled() == content));
   }
   SECTION("a link takes its place before it is formatted") {
@@ -86,13 +91,13 @@ TEST_CASE_METHOD(Bench, "A new volume cannot be redirected to a file of the host
     fs::copy(path, host.path + "/disk");
     const std::string before = Tools::read(path);
     replace_with_link(path, host.path + "/disk");
-    CHECK_FALSE(fill(SourceImage::open(context, image)));
+    CHECK_FALSE(fill(open_image()));
     CHECK((Tools::read(host.path + "/disk") == before));
   }
   SECTION("its header names a data file") {
     Tools::run({"qemu-img", "create", "-fqcow2", "-odata_file=" + host_file, path, "1M"});
     std::ofstream(host_file) << secret;
-    CHECK_FALSE(fill(SourceImage::open(context, image)));
+    CHECK_FALSE(fill(open_image()));
   }
   CHECK((Tools::read(host_file) == secret));
 }
@@ -111,7 +116,7 @@ TEST_CASE_METHOD(Bench, "A clone reads no other file if its source is replaced a
 
 TEST_CASE_METHOD(Bench, "An image is copied only while its storage keeps min_free_space") {
   options.min_free_space = 200 * kSize;
-  const auto source = SourceImage::open(context, image);
+  const auto source = open_image();
   REQUIRE(source);
   const std::uint64_t empty = fs::file_size(target.image.path);
   const auto fill_with = [&](std::uint64_t spare) {
@@ -134,7 +139,7 @@ TEST_CASE_METHOD(Bench, "An image is copied only while its storage keeps min_fre
 
 TEST_CASE_METHOD(Bench, "A copy is interrupted when its storage runs short of space") {
   // Each write takes longer than the test may, so the copy cannot end by itself.
-  const auto source = SourceImage::open(context, image);
+  const auto source = open_image();
   block::DiskImage slow = target.image;
   slow.options = {{"driver", "null-co"}, {"size", kSize}, {"latency-ns", 1'000'000'000'000}};
   int measurements = 0;
