@@ -7,12 +7,24 @@
 #include <filesystem>
 #include <memory>
 
+#include "clusterd/base/characters.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd::config {
 
 std::string ConfigError::str() const {
-  return fmt::format("{}:{}:{}: {}", place.file, place.line, place.column, message);
+  return fmt::format("{}:{}:{}: {}", sanitize_line(place.file), place.line, place.column, message);
+}
+
+bool ConfigErrors::count_if_full() {
+  if (size() < kLimit) return false;
+  ++left_out_;
+  return true;
+}
+
+void ConfigErrors::sort() {
+  std::sort(begin(), end());
+  erase(std::unique(begin(), end()), end());
 }
 
 Place place_of(const std::string& file, std::string_view text, std::size_t offset) {
@@ -62,9 +74,16 @@ std::optional<std::string> read_text_stream(const std::string& file, std::FILE* 
     if (text.size() > max_bytes) {
       return fail(fmt::format("input too large: the limit is {} bytes", max_bytes));
     }
+    // Doubling would hold a large input twice. Reserved pages cost nothing until they are used.
+    if (text.size() > max_bytes / 16) text.reserve(max_bytes + block.size());
+  }
+  if (text.starts_with("\xff\xfe") || text.starts_with("\xfe\xff")) {
+    return fail("the file is encoded in UTF-16: save it as UTF-8");
   }
   if (const auto good = utf8_prefix(text); good != text.size()) {
-    errors.push_back({place_of(file, text, good), "invalid UTF-8"});
+    errors.push_back({place_of(file, text, good),
+                      fmt::format("invalid UTF-8 (byte 0x{:02X}): save the file as UTF-8",
+                                  static_cast<unsigned char>(text[good]))});
     return std::nullopt;
   }
   // YAML and XML forbid control characters, but the YAML parser treats NUL as the end of the file.
@@ -73,7 +92,9 @@ std::optional<std::string> read_text_stream(const std::string& file, std::FILE* 
   });
   if (control != text.end()) {
     const auto offset = static_cast<std::size_t>(control - text.begin());
-    errors.push_back({place_of(file, text, offset), "control characters are not allowed"});
+    errors.push_back({place_of(file, text, offset),
+                      character_name(static_cast<char32_t>(*control)) + " is not allowed" +
+                          (*control == '\0' ? ": if the file is UTF-16, save it as UTF-8" : "")});
     return std::nullopt;
   }
   return text;

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace clusterd::config {
@@ -28,7 +29,26 @@ struct ConfigError {
   friend auto operator<=>(const ConfigError&, const ConfigError&) = default;
 };
 
-using ConfigErrors = std::vector<ConfigError>;
+// The first errors that were found, and the number of the others.
+class ConfigErrors : private std::vector<ConfigError> {
+ public:
+  static constexpr std::size_t kLimit = 100;
+
+  using vector::at, vector::back, vector::begin, vector::empty, vector::end, vector::front;
+  using vector::operator[], vector::size, vector::value_type;
+
+  void push_back(ConfigError error) {
+    if (!count_if_full()) vector::push_back(std::move(error));
+  }
+  // Counts an error, and returns true, if there is no room for it. It then need not be built.
+  [[nodiscard]] bool count_if_full();
+  [[nodiscard]] std::size_t left_out() const { return left_out_; }
+  // Sorts by file, line and column, and removes duplicates.
+  void sort();
+
+ private:
+  std::size_t left_out_ = 0;
+};
 
 // Returns the content of a regular file. Returns nullopt and appends one error if the file cannot
 // be read, exceeds `max_bytes`, is not UTF-8 or contains control characters other than white space.

@@ -7,58 +7,113 @@
 
 #include "clusterd/config/agent_options.h"
 #include "clusterd/config/domain_file.h"
+#include "clusterd/config/find_renames.h"
+#include "clusterd/config/guest_files.h"
+#include "clusterd/config/image_choice.h"
 #include "clusterd/config/input_files.h"
+#include "clusterd/config/input_limits.h"
 #include "clusterd/config/read_sections.h"
 #include "clusterd/config/time_zone.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::config {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::size_t kMaxDeclarationBytes = 4 * 1024 * 1024;  // tens of thousands of VMs
+// The exports of release 0.1.0 have no quotes around odd characters, and must rebuild a cluster.
+bool has_form_of_export(std::string_view text) {
+  std::size_t at = 0;
+  for (const char* section : {"\nfence_devices:", "\nnodes:", "\nprofiles:", "\nvms:"}) {
+    at = text.find(section, at);
+  }
+  return text.starts_with("cluster:\n  name: ") && at != text.npos;
+}
 
 class Loader {
  public:
   Loader(const AgentMetadata& metadata, Purpose purpose) : metadata_(metadata), purpose_(purpose) {}
 
   LoadedDeclarations load(std::set<std::string> paths) {
+    const std::string first = paths.empty() ? "" : *paths.begin();
     if (paths.erase("-") != 0) read_pipe("<stdin>", stdin);
-    for (const auto& file : find_yaml_files(paths, out_.errors)) read_file(file);
-    std::sort(out_.errors.begin(), out_.errors.end());
-    out_.errors.erase(std::unique(out_.errors.begin(), out_.errors.end()), out_.errors.end());
+    auto files = find_yaml_files(paths, out_.errors);
+    check_total_size(files);
+    if (!session_.is_over_limit) GuestFiles::order(files);
+    for (const auto& file : files) {
+      if (!session_.is_over_limit) read_file(file, paths.contains(file));
+    }
+    store_in_order();
+    for (const Finding& finding : check_request_size(out_.declarations)) {
+      exceed(find_place(out_.places, finding.path).value_or(Place{first}),
+             finding.path + ": " + render(finding.notice));
+    }
+    // The checks of the whole would take long, and their findings would follow from these errors.
+    if (session_.is_over_limit || out_.errors.left_out() != 0) {
+      out_.declarations = {};
+      out_.domain_files.clear();
+    }
+    out_.errors.sort();
     return std::move(out_);
   }
 
   LoadedDeclarations parse(const std::string& origin, const std::string& text) {
     reads_domains_ = false;
     read_text(origin, text);
+    store_in_order();
     return std::move(out_);
   }
 
  private:
-  void read_file(const std::string& file) {
+  // Inserting into a SharedMap in any other order takes quadratic time.
+  void store_in_order() {
+    for (auto& [name, vm] : vms_) out_.declarations.vms.emplace(name, std::move(vm));
+    for (auto& [digest, xml] : xml_) out_.declarations.domain_xml.emplace(digest, std::move(xml));
+  }
+
+  void exceed(Place place, std::string message) {
+    out_.errors.push_back({std::move(place), std::move(message)});
+    session_.is_over_limit = true;
+  }
+
+  void check_total_size(const std::vector<std::string>& files) {
+    std::uintmax_t total = 0;
+    for (const std::string& file : files) {
+      std::error_code problem;  // reading the file reports it
+      const std::uintmax_t size = fs::file_size(file, problem);
+      total += problem ? 0 : size;
+      if (total <= kMaxYamlBytes) continue;
+      return exceed({file},
+                    fmt::format("too much YAML ({} bytes with this file): the limit for all "
+                                "files together is {} MiB",
+                                total, kMaxYamlBytes >> 20));
+    }
+  }
+
+  void read_file(const std::string& file, bool is_argument) {
     std::error_code problem;
     if (fs::is_fifo(file, problem)) return read_pipe(file, nullptr);
     directory_ = fs::path(file).parent_path();
-    const auto text = read_text_file(file, kMaxDeclarationBytes, out_.errors);
-    if (text) read_text(file, *text);
+    auto text = read_text_file(file, kMaxYamlBytes, out_.errors);
+    if (text && !guest_files_.is_data(file, *text, is_argument)) read_text(file, std::move(*text));
   }
 
   void read_pipe(const std::string& name, std::FILE* stream) {
     directory_.clear();
-    const auto text = read_text_stream(name, stream, kMaxDeclarationBytes, out_.errors);
+    auto text = read_text_stream(name, stream, kMaxYamlBytes, out_.errors);
     if (!text) return;
     if (text->empty()) {
       out_.errors.push_back({{name}, "no input: the command that writes it may have failed"});
     }
-    read_text(name, *text);
+    read_text(name, std::move(*text));
   }
 
-  void read_text(const std::string& file, const std::string& text) {
-    const auto documents = YamlValue::documents(file, text, budget_, out_.errors, out_.places);
+  void read_text(const std::string& file, std::string text) {
+    session_.checks_bare_text = reads_domains_ && !has_form_of_export(text);
+    const auto documents =
+        YamlValue::documents(file, std::move(text), session_, out_.errors, out_.places);
     if (!documents) return;
     for (const YamlValue& root : *documents) read_document(root);
   }
@@ -119,25 +174,34 @@ class Loader {
     if constexpr (std::is_same_v<Object, FenceDevice>) check_device(v, into.at(name));
   }
 
-  void add(VmDeclarations& into, const std::string& name, const YamlValue& v) {
+  void add(VmDeclarations&, const std::string& name, const YamlValue& v) {
     VmDeclaration vm = read_vm(name, v);
     claim(v);
-    into.emplace(name, std::move(vm));
+    vms_.emplace(name, std::move(vm));
   }
 
   VmDeclaration read_vm(const std::string& name, const YamlValue& value) {
     VmDeclaration vm;
+    std::optional<std::string> file;
     const auto domain = [&](const YamlValue& v) {
-      const auto file = v.text(schema::formats::text(limits::kDetail));
-      if (file && reads_domains_) read_domain_file(name, *file, v, vm);
+      file = v.text(schema::formats::text(limits::kDetail));
     };
-    const bool is_map = read_section(value, vm, {{"domain", domain}});
+    std::optional<YamlValue> seed;
+    const auto cloud_init = [&](const YamlValue& v) { seed = v; };
+    const bool is_map = read_section(value, vm, {{"domain", domain}, {"cloud_init", cloud_init}});
+    const auto base = reads_domains_ ? std::optional(directory_) : std::nullopt;
+    if (seed) guest_files_.read(*seed, base, vm.hardware, out_.errors);
+    // The name in the XML depends on `renamed_from`, which may be a later key.
+    if (file && reads_domains_) read_domain_file(name, *file, *value.find("domain"), vm);
     if (is_map) check_source_of_xml(value, vm);
     const auto resolve_path = [&](std::string& path) {
       if (!path.empty() && reads_domains_)
         path = fs::absolute(directory_ / path).lexically_normal();
     };
-    for (auto& [target, disk] : vm.hardware.disks) resolve_path(disk.image);
+    for (auto& [target, disk] : vm.hardware.disks) {
+      if (disk.image.empty() || !reads_domains_) continue;
+      disk.image = absolute_image_path(directory_ / disk.image);
+    }
     std::ranges::for_each(vm.hardware.isos, resolve_path);
     return vm;
   }
@@ -167,14 +231,15 @@ class Loader {
     const bool is_same = fs::equivalent(path, path.lexically_normal(), problem);
     const std::string file = (is_same ? path.lexically_normal() : path).string();
     if (!fs::exists(file, problem)) {
-      value.error("no such file: " + file);
+      value.error("no such file: " + sanitize_line(file));
       return;
     }
-    const auto xml = read_text_file(file, limits::kDomainXml, out_.errors);
+    auto xml = read_text_file(file, limits::kDomainXml, out_.errors);
     if (!xml) return;
+    xml = without_former_name(std::move(*xml), vm, declaration.renamed_from);
     auto facts = read_domain(file, *xml, vm, out_.errors);
     if (!facts) return;
-    out_.declarations.domain_xml.emplace(facts->xml, *xml);
+    xml_.emplace(facts->xml, *xml);
     out_.domain_files.emplace(facts->xml, file);
     declaration.domain = std::move(*facts);
   }
@@ -198,8 +263,11 @@ class Loader {
   const Purpose purpose_;
   bool reads_domains_ = true;
   fs::path directory_;  // the base of the relative paths in the current file
-  AliasBudget budget_;
+  YamlSession session_;
+  GuestFiles guest_files_;
   Places declared_;
+  std::map<std::string, VmDeclaration> vms_;
+  std::map<Digest, CompressedText> xml_;
   std::map<std::string, Result<std::string>> metadata_cache_;
   LoadedDeclarations out_;
 };

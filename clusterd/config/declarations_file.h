@@ -19,7 +19,7 @@ namespace clusterd::config {
 using AgentMetadata = std::function<Result<std::string>(const std::string& agent)>;
 
 struct LoadedDeclarations {
-  Declarations declarations;  // partial if there are errors
+  Declarations declarations;  // partial if there are errors; empty past a limit (input_limits.h)
   Places places;
   std::map<Digest, std::string> domain_files;  // the file of each Declarations::domain_xml
   ConfigErrors errors;
@@ -30,7 +30,7 @@ inline constexpr const char* kDeclarationPathsHelp =
     "YAML file, directory tree of YAML files, or - for standard input (repeatable)";
 
 // Loads files, directory trees (input_files.h) and, for "-", standard input. Never throws: the
-// result has all errors, sorted by file, line and column. `metadata` is called once for each agent;
+// errors of the result are sorted by their position. `metadata` is called once for each agent;
 // if it is empty, the options of fence devices are not checked. With Purpose::plan, a VM may omit
 // its domain, and its UUID is then nil. A VM with `disks` needs generate_domains() afterwards.
 [[nodiscard]] LoadedDeclarations load_declarations(const std::set<std::string>& paths,

@@ -12,12 +12,10 @@
 namespace clusterd::config {
 namespace {
 
-constexpr std::size_t kMaxYamlFiles = 1000;
-constexpr std::size_t kMaxDirectoryEntries = 100'000;
-
 class YamlFileFinder {
  public:
-  explicit YamlFileFinder(ConfigErrors& errors) : errors_(errors) {}
+  YamlFileFinder(ConfigErrors& errors, std::size_t max_files)
+      : errors_(errors), max_files_(max_files) {}
 
   std::vector<std::string> find(const std::set<std::string>& paths) {
     for (const std::string& path : paths) {
@@ -25,7 +23,7 @@ class YamlFileFinder {
       const bool found = visit(path, true);
       if (is_over_limit()) {
         fail(path, fmt::format("too many files: the limit is {} YAML files among {} entries",
-                               kMaxYamlFiles, kMaxDirectoryEntries));
+                               max_files_, kMaxDirectoryEntries));
         return {};
       }
       if (!found && errors_.size() == errors_before) fail(path, "no *.yaml or *.yml file found");
@@ -37,7 +35,7 @@ class YamlFileFinder {
   using Identity = std::pair<dev_t, ino_t>;
 
   [[nodiscard]] bool is_over_limit() const {
-    return files_.size() > kMaxYamlFiles || entries_ > kMaxDirectoryEntries;
+    return files_.size() > max_files_ || entries_ > kMaxDirectoryEntries;
   }
 
   void fail(const std::string& path, const std::string& message) {
@@ -94,6 +92,7 @@ class YamlFileFinder {
   }
 
   ConfigErrors& errors_;
+  const std::size_t max_files_;
   std::vector<std::string> files_;
   std::map<Identity, bool> seen_;  // the result of visit(); this also ends loops of links
   std::size_t entries_ = 0;
@@ -101,8 +100,9 @@ class YamlFileFinder {
 
 }  // namespace
 
-std::vector<std::string> find_yaml_files(const std::set<std::string>& paths, ConfigErrors& errors) {
-  return YamlFileFinder(errors).find(paths);
+std::vector<std::string> find_yaml_files(const std::set<std::string>& paths, ConfigErrors& errors,
+                                         std::size_t max_files) {
+  return YamlFileFinder(errors, max_files).find(paths);
 }
 
 }  // namespace clusterd::config

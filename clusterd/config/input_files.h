@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "clusterd/config/config_error.h"
+#include "clusterd/config/input_limits.h"
 
 namespace clusterd::config {
 
@@ -14,6 +15,7 @@ namespace clusterd::config {
 // several names is returned once. Appends an error for a directory that cannot be listed or has no
 // YAML file below it, and for a broken link. Returns no files, and an error, if there are too many.
 [[nodiscard]] std::vector<std::string> find_yaml_files(const std::set<std::string>& paths,
-                                                       ConfigErrors& errors);
+                                                       ConfigErrors& errors,
+                                                       std::size_t max_files = kMaxYamlFiles);
 
 }  // namespace clusterd::config

@@ -273,6 +273,7 @@ template bool read_section(const YamlValue&, StoragePool&, YamlValue::Keys);
 template bool read_section(const YamlValue&, Repository&, YamlValue::Keys);
 template bool read_section(const YamlValue&, Site&, YamlValue::Keys);
 template bool read_section(const YamlValue&, RecoveryPlan&, YamlValue::Keys);
+template bool read_section(const YamlValue&, CloudInit&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmPolicy&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeSettings&, YamlValue::Keys);

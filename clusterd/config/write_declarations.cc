@@ -1,101 +1,118 @@
 #include "clusterd/config/write_declarations.h"
 
-#include <yaml-cpp/yaml.h>
-
 #include "clusterd/base/serialize.h"
-#include "clusterd/base/text.h"
+#include "clusterd/config/write_yaml.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/model/config/sections.h"
 
 namespace clusterd::config {
 namespace {
 
-// `into` must already be a mapping, because a copy of an undefined Node does not alias it.
-void put_dotted(YAML::Node into, const std::string& path, const YAML::Node& value) {
+YamlNode yaml_node(YamlNode::Kind kind, std::string_view text = {}) {
+  YamlNode node;
+  node.kind = kind;
+  node.text = text;
+  return node;
+}
+
+YamlNode yaml_map() {
+  return yaml_node(YamlNode::Kind::map);
+}
+
+YamlNode yaml_scalar(std::string_view text) {
+  return yaml_node(YamlNode::Kind::scalar, text);
+}
+
+void put_entry(YamlNode& map, std::string_view key, YamlNode value) {
+  map.children.push_back(yaml_scalar(key));
+  map.children.push_back(std::move(value));
+}
+
+void put_dotted(YamlNode& map, std::string_view path, YamlNode value) {
   const std::size_t dot = path.find('.');
-  if (dot == std::string::npos) {
-    into[path] = value;
-  } else {
-    put_dotted(into[path.substr(0, dot)], path.substr(dot + 1), value);
-  }
+  if (dot == path.npos) return put_entry(map, path, std::move(value));
+  std::size_t at = 0;
+  while (at < map.children.size() && map.children[at].text != path.substr(0, dot)) at += 2;
+  if (at == map.children.size()) put_entry(map, path.substr(0, dot), yaml_map());
+  put_dotted(map.children[at + 1], path.substr(dot + 1), std::move(value));
 }
 
 template <class Section>
-void put_changed_keys(YAML::Node into, const Section& section);
+void put_changed_keys(YamlNode& map, const Section& section);
 
 template <class T>
-YAML::Node to_yaml(const T& value, const schema::Format& format = {}) {
+YamlNode to_yaml(const T& value, const schema::Format& format = {}) {
   using namespace serialize_detail;
-  using YAML::Node;
-  if constexpr (std::is_same_v<T, bool> || is_text<T> || std::is_same_v<T, Node>) {
-    return Node(value);
+  if constexpr (std::is_same_v<T, bool>) {
+    return yaml_scalar(value ? "true" : "false");
+  } else if constexpr (is_text<T>) {
+    return yaml_scalar(value);
   } else if constexpr (std::is_enum_v<T>) {
-    return Node(std::string(yaml_value(value)));
+    return yaml_scalar(yaml_value(value));
   } else if constexpr (std::is_integral_v<T>) {
-    return Node(format_quantity(value, format.kind));
+    return yaml_scalar(format_quantity(value, format.kind));
   } else if constexpr (std::is_same_v<T, Duration>) {
     return to_yaml(static_cast<std::uint64_t>(value.count()), format);
   } else if constexpr (is_optional<T>::value) {
-    return value ? to_yaml(*value, format) : Node(YAML::Null);
+    return value ? to_yaml(*value, format) : YamlNode();
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
     if constexpr (is_text<typename T::value_type>) {
-      if (format.allows_single && value.size() == 1) return Node(*value.begin());
+      if (format.allows_single && value.size() == 1) return yaml_scalar(*value.begin());
     }
-    Node list(YAML::NodeType::Sequence);
-    if (!schema::Section<typename T::value_type>) list.SetStyle(YAML::EmitterStyle::Flow);
-    for (const auto& element : value) list.push_back(to_yaml(element, format));
+    YamlNode list = yaml_node(YamlNode::Kind::list);
+    for (const auto& element : value) list.children.push_back(to_yaml(element, format));
     return list;
   } else {
-    Node map(YAML::NodeType::Map);
+    YamlNode map = yaml_map();
     if constexpr (is_map<T>::value) {
-      // operator[] would search all existing entries.
-      for (const auto& [name, element] : value) map.force_insert(name, to_yaml(element, format));
+      for (const auto& [name, element] : value) put_entry(map, name, to_yaml(element, format));
     } else {
       put_changed_keys(map, value);
     }
-    if (map.size() == 0) map.SetStyle(YAML::EmitterStyle::Flow);
     return map;
   }
 }
 
 template <class Section>
-void put_changed_keys(YAML::Node into, const Section& section) {
+void put_changed_keys(YamlNode& map, const Section& section) {
   const Section defaults;
   schema::for_each_key(section, defaults, [&]<class T>(const auto& key, const T& default_value) {
     if constexpr (!std::is_same_v<T, DomainFacts>) {
       if (key.value == default_value && !key.format.is_required) return;
-      put_dotted(into, key.path(), to_yaml(key.value, key.format));
+      put_dotted(map, key.path(), to_yaml(key.value, key.format));
     }
   });
 }
 
-std::string emit_yaml(const YAML::Node& root, bool escaped) {
-  YAML::Emitter out;
-  out.SetNullFormat(YAML::LowerNull);
-  if (escaped) {
-    out.SetStringFormat(YAML::DoubleQuoted);
-    out.SetOutputCharset(YAML::EscapeNonAscii);
+// Returns the keys of a VM, and adds its XML to `files` unless that is generated.
+YamlNode vm_to_yaml(const Configuration& config, const std::string& name, VmDeclaration vm,
+                    std::map<std::string, std::string>& files) {
+  YamlNode node = yaml_map();
+  const auto xml = config.domain_xml.find(vm.domain.xml);
+  if (vm.hardware.is_set()) {
+    vm.disk_sizes.clear();
+  } else if (xml != config.domain_xml.end()) {
+    const std::string file = "domains/" + name + ".xml";
+    put_entry(node, "domain", yaml_scalar(file));
+    files[file] = xml->second.text();
   }
-  out << root;
-  return std::string(out.c_str()) + "\n";
+  put_changed_keys(node, vm);
+  return node;
 }
 
-std::string yaml_text(const YAML::Node& root) {
-  const std::string text = emit_yaml(root, false);
-  // yaml-cpp 0.7 escapes a carriage return only in double quotes, and would not read it otherwise.
-  // It escapes the characters that reorder text only together with all others outside ASCII.
-  return needs_escaping(text) ? emit_yaml(root, true) : text;
-}
-
-YAML::Node narrowed_to(const ExportScope& scope, const YAML::Node& root) {
+YamlNode narrowed_to(const ExportScope& scope, YamlNode root) {
   if (scope.section.empty()) return root;
-  YAML::Node section(YAML::NodeType::Map);
-  for (const auto& entry : root[scope.section]) {
-    if (!scope.names.empty() && !scope.names.contains(entry.first.Scalar())) continue;
-    section.force_insert(entry.first, entry.second);
+  YamlNode section = yaml_map();
+  for (std::size_t at = 0; at < root.children.size(); at += 2) {
+    if (root.children[at].text != scope.section) continue;
+    std::vector<YamlNode>& entries = root.children[at + 1].children;
+    for (std::size_t i = 0; i < entries.size(); i += 2) {
+      if (!scope.names.empty() && !scope.names.contains(entries[i].text)) continue;
+      put_entry(section, entries[i].text, std::move(entries[i + 1]));
+    }
   }
-  YAML::Node part;
-  part[scope.section] = section;
+  YamlNode part = yaml_map();
+  put_entry(part, scope.section, std::move(section));
   return part;
 }
 
@@ -104,7 +121,6 @@ YAML::Node narrowed_to(const ExportScope& scope, const YAML::Node& root) {
 std::map<std::string, std::string> write_declarations(const Configuration& config,
                                                       const ExportScope& scope) {
   std::map<std::string, std::string> files;
-  std::map<std::string, YAML::Node> vms;
   // A received plan and its VMs are declared at the other site.
   Configuration own = config;
   std::set<std::string> received;
@@ -113,49 +129,36 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
     received.insert(plan.vms.begin(), plan.vms.end());
     own.recovery_plans.erase(name);
   }
+  YamlNode vms = yaml_map();
   for (const auto& [name, vm] : config.vms) {
-    if (received.contains(name)) continue;
-    YAML::Node node(YAML::NodeType::Map);
-    const auto xml = config.domain_xml.find(vm.domain.xml);
-    VmDeclaration written = vm;
-    if (vm.hardware.is_set()) {
-      written.disk_sizes.clear();
-    } else if (xml != config.domain_xml.end()) {
-      const std::string file = "domains/" + name + ".xml";
-      node["domain"] = file;
-      files[file] = xml->second.text();
-    }
-    put_changed_keys(node, written);
-    vms.emplace(name, node);
+    if (!received.contains(name)) put_entry(vms, name, vm_to_yaml(config, name, vm, files));
   }
-  YAML::Node root;
-  root["cluster"] = to_yaml(config.cluster);
-  std::vector<std::pair<std::string, YAML::Node>> last;
-  const auto put = [&](const SectionTraits& section, const YAML::Node& objects) {
-    if (objects.size() == 0 && section.in_export != InExport::always) return;
-    if (section.in_export == InExport::last_if_any) {
-      last.emplace_back(section.key, objects);
-    } else {
-      root[std::string(section.key)] = objects;
-    }
+  YamlNode root = yaml_map();
+  put_entry(root, "cluster", to_yaml(config.cluster));
+  YamlNode last = yaml_map();
+  const auto put = [&](const SectionTraits& section, YamlNode objects) {
+    if (objects.children.empty() && section.in_export != InExport::always) return;
+    put_entry(section.in_export == InExport::last_if_any ? last : root, section.key,
+              std::move(objects));
   };
   for_each_section([&]<class Map>(const SectionRow<Map>& row) {
     if constexpr (std::is_same_v<Map, VmDeclarations>) {
-      put(row, to_yaml(vms));
+      put(row, std::move(vms));
     } else {
       put(row, to_yaml(own.*row.stored));
     }
   });
-  for (const auto& [key, objects] : last) root[key] = objects;
-  files["cluster.yaml"] = yaml_text(narrowed_to(scope, root));
+  for (YamlNode& node : last.children) root.children.push_back(std::move(node));
+  files["cluster.yaml"] = write_yaml(narrowed_to(scope, std::move(root)));
   return files;
 }
 
 std::string write_vm_declaration(const Declarations& declarations) {
-  YAML::Node root;
-  root["repositories"] = to_yaml(declarations.repositories);
-  root["resources"] = to_yaml(declarations.resources);
-  root["profiles"] = to_yaml(declarations.profiles);
+  YamlNode root = yaml_map();
+  put_entry(root, "repositories", to_yaml(declarations.repositories));
+  put_entry(root, "resources", to_yaml(declarations.resources));
+  put_entry(root, "profiles", to_yaml(declarations.profiles));
+  YamlNode vms = yaml_map();
   for (const auto& [name, declared] : declarations.vms) {
     VmDeclaration vm = declared;
     // The point has the XML that the guest was running with, whatever its source was.
@@ -164,10 +167,13 @@ std::string write_vm_declaration(const Declarations& declarations) {
       vm.policy.memory.reset();
       vm.policy.vcpus.reset();
     }
-    root["vms"][name]["domain"] = "domain.xml";
-    put_changed_keys(root["vms"][name], vm);
+    YamlNode node = yaml_map();
+    put_entry(node, "domain", yaml_scalar("domain.xml"));
+    put_changed_keys(node, vm);
+    put_entry(vms, name, std::move(node));
   }
-  return yaml_text(root);
+  put_entry(root, "vms", std::move(vms));
+  return write_yaml(root);
 }
 
 }  // namespace clusterd::config

@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/base/characters.h"
 #include "clusterd/base/ip_address.h"
+#include "clusterd/base/spelling.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/quantity.h"
 
@@ -13,8 +15,38 @@ namespace clusterd::config {
 
 namespace {
 
+// A position takes about 250 bytes, and a few aliases can expand to millions of values.
+constexpr std::size_t kMaxPlaces = 500'000;
+
+// Returns " with a tab (U+0009)" or the like, or an empty string.
+std::string odd_character_note(const std::string& input) {
+  const auto odd = first_odd_character(input);
+  return odd ? " with " + character_name(*odd) : "";
+}
+
 std::string in_quotes(const std::string& input) {
-  return fmt::format("\"{}\"", sanitize_line(input, 40));
+  return fmt::format("\"{}\"{}", sanitize_line(input, 40), odd_character_note(input));
+}
+
+// Returns the error for a word that is none of the `known` ones.
+std::string unknown_word_error(const char* problem, const std::string& input,
+                               std::span<const std::string_view> known) {
+  std::string hint;
+  const std::string_view before_colon = std::string_view(input).substr(0, input.find(':'));
+  if (before_colon != input && std::ranges::find(known, before_colon) != known.end()) {
+    hint = " (put a space after the colon)";
+  } else if (const auto nearest = nearest_word(input, known)) {
+    hint = fmt::format(" (did you mean \"{}\"?)", *nearest);
+  }
+  return fmt::format("{} {}{}: expected one of {}", problem, in_quotes(input), hint, joined(known));
+}
+
+// Explains why a text is no mapping. It does not repeat the text, which can be a password.
+std::string found_instead(const YamlNode& node) {
+  if (node.kind == YamlNode::Kind::list) return ", not a list";
+  const auto odd = first_odd_character(node.text);
+  if (odd) return ", not a text with " + character_name(*odd);
+  return node.text.find(':') == node.text.npos ? "" : ", with a space after each colon";
 }
 
 // Returns the error for input that does not have the syntax of `kind`.
@@ -39,7 +71,8 @@ std::string syntax_error(const std::string& input, schema::Kind kind) {
                      "or a digit");
     case schema::Kind::path:
       // The input is not repeated, because under `secrets` it can be the password itself.
-      return "invalid path: expected an absolute path, which starts with /";
+      return fmt::format("invalid path{}: expected an absolute path, which starts with /",
+                         odd_character_note(input));
     case schema::Kind::address:
       return invalid("address", "an IPv4 or IPv6 address");
     case schema::Kind::network:
@@ -78,14 +111,17 @@ YamlValue::YamlValue(std::shared_ptr<const YamlNode> node, std::string file, std
       path_(std::move(path)),
       errors_(&errors),
       places_(&places) {
-  places_->emplace(path_, place_);
+  add_alias(path_);
+}
+
+void YamlValue::add_alias(const std::string& path) const {
+  if (places_->size() < kMaxPlaces) places_->try_emplace(path, place_);
 }
 
 std::optional<std::vector<YamlValue>> YamlValue::documents(const std::string& file,
-                                                           const std::string& text,
-                                                           AliasBudget& budget,
+                                                           std::string text, YamlSession& session,
                                                            ConfigErrors& errors, Places& places) {
-  auto trees = parse_yaml_documents(file, text, budget, errors);
+  auto trees = parse_yaml_documents(file, std::move(text), session, errors);
   if (!trees) return std::nullopt;
   std::vector<YamlValue> values;
   for (YamlNode& tree : *trees) {
@@ -96,8 +132,8 @@ std::optional<std::vector<YamlValue>> YamlValue::documents(const std::string& fi
 
 std::optional<YamlValue> YamlValue::root(const std::string& file, const std::string& text,
                                          ConfigErrors& errors, Places& places) {
-  AliasBudget budget;
-  const auto all = documents(file, text, budget, errors, places);
+  YamlSession session;
+  const auto all = documents(file, text, session, errors, places);
   if (!all) return std::nullopt;
   if (all->empty()) return YamlValue(std::make_shared<YamlNode>(), file, "", errors, places);
   if (all->size() == 1) return all->front();
@@ -122,6 +158,7 @@ YamlValue YamlValue::child(const YamlNode& node, std::string path) const {
 }
 
 void YamlValue::error(const std::string& message) const {
+  if (errors_->count_if_full()) return;
   errors_->push_back({place_, (path_.empty() ? "" : path_ + ": ") + message});
 }
 
@@ -140,35 +177,42 @@ std::optional<YamlValue> YamlValue::find(std::string_view key) const {
 }
 
 bool YamlValue::keys(const Keys& known) const {
-  // Groups the known keys by the part before the first dot: "a.b" becomes groups["a"]["b"], and a
-  // key "a" without a dot becomes groups["a"][""].
-  std::map<std::string, Keys> groups;
-  for (const auto& [key, visit] : known) {
-    const std::size_t dot = key.find('.');
-    groups[key.substr(0, dot)].emplace(dot == key.npos ? "" : key.substr(dot + 1), visit);
-  }
+  // The known key "a.b" is the key b in the mapping a.
   const auto expected = [&] {
-    std::string names;
-    for (const auto& [name, group] : groups) add_to_list(names, name);
-    return names;
+    std::set<std::string_view> names;
+    for (const auto& [key, visit] : known)
+      names.insert({key.data(), std::min(key.find('.'), key.size())});
+    return std::vector(names.begin(), names.end());
+  };
+  const auto keys_inside = [&](const std::string& name) {
+    Keys inner;
+    const std::string prefix = name + ".";
+    for (auto at = known.lower_bound(prefix); at != known.end(); ++at) {
+      if (!at->first.starts_with(prefix)) break;
+      inner.emplace(at->first.substr(prefix.size()), at->second);
+    }
+    return inner;
   };
   if (!is_map() && !is_null()) {
-    error("expected a mapping; valid keys: " + expected());
+    error(fmt::format("expected a mapping{}; valid keys: {}", found_instead(*node_),
+                      joined(expected())));
     return false;
   }
-  std::set<std::string> seen;
+  std::set<std::string_view> seen;
   for (std::size_t i = 0; i < node_->children.size(); i += 2) {
-    const YamlValue key = child(node_->children[i], path_);
-    const std::string& name = node_->children[i].text;
-    const auto group = groups.find(name);
-    if (group == groups.end()) {
-      key.error(fmt::format("unknown key {}: expected one of {}", in_quotes(name), expected()));
+    const YamlNode& key = node_->children[i];
+    const std::string& name = key.text;
+    const auto plain = known.find(name);
+    const Keys inner = plain == known.end() ? keys_inside(name) : Keys();
+    if (name.find('.') != name.npos || (plain == known.end() && inner.empty())) {
+      if (errors_->count_if_full()) continue;
+      child(key, path_).error(unknown_word_error("unknown key", name, expected()));
     } else if (!seen.insert(name).second) {
-      key.error("duplicate key " + in_quotes(name));
-    } else if (const auto plain = group->second.find(""); plain != group->second.end()) {
+      child(key, path_).error("duplicate key " + in_quotes(name));
+    } else if (plain != known.end()) {
       plain->second(child(node_->children[i + 1], path_of(name)));
     } else {
-      child(node_->children[i + 1], path_of(name)).keys(group->second);
+      child(node_->children[i + 1], path_of(name)).keys(inner);
     }
   }
   return true;
@@ -177,7 +221,7 @@ bool YamlValue::keys(const Keys& known) const {
 bool YamlValue::entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
                         const schema::Format& key_format) const {
   if (!is_map() && !is_null()) {
-    error("expected a mapping with names as keys");
+    error("expected a mapping with names as keys" + found_instead(*node_));
     return false;
   }
   std::set<std::string> seen;
@@ -194,7 +238,8 @@ bool YamlValue::entries(const std::function<void(const std::string&, const YamlV
       // Errors about an object point to its name, not to its first key.
       YamlValue object = child(value, path_of(name));
       if (value.kind != YamlNode::Kind::scalar) object.place_ = key.place_;
-      (*places_)[object.path_] = object.place_;
+      const bool is_object = path_.find('.') == path_.npos;
+      if (is_object || places_->size() < kMaxPlaces) (*places_)[object.path_] = object.place_;
       visit(name, object);
     }
   }
@@ -212,6 +257,20 @@ void YamlValue::items(const Visit& visit) const {
 std::optional<std::string> YamlValue::scalar() const {
   if (node_->kind == YamlNode::Kind::scalar) return node_->text;
   error(is_null() ? "a value is required" : "expected a single value, not a list or a mapping");
+  return std::nullopt;
+}
+
+// Returns the character that shows that a text without quotes was altered by pasting. It would
+// become a part of a password, an address or a label. A description affects no decision.
+std::optional<char32_t> YamlValue::pasted_character() const {
+  if (!node_->is_bare || path_.ends_with(".description")) return std::nullopt;
+  for (std::string_view rest = node_->text; !rest.empty();) {
+    const bool is_first = rest.size() == node_->text.size();
+    const char32_t code = take_character(rest);
+    const CharacterKind kind = kind_of_character(code);
+    const bool replaces_syntax = kind == CharacterKind::quote || kind == CharacterKind::dash;
+    if (kind == CharacterKind::invisible || (is_first && replaces_syntax)) return code;
+  }
   return std::nullopt;
 }
 
@@ -240,6 +299,9 @@ std::optional<std::string> YamlValue::text(const schema::Format& format) const {
     error("must not contain control characters");
   } else if (!has_syntax(*input, format.kind)) {
     error(syntax_error(*input, format.kind));
+  } else if (const auto pasted = pasted_character()) {
+    error(fmt::format("the text has {}: replace it, or put the text in straight quotes to keep it",
+                      character_name(*pasted)));
   } else {
     return input;
   }
@@ -267,7 +329,7 @@ std::optional<std::size_t> YamlValue::choice(std::span<const std::string_view> c
   if (!input) return std::nullopt;
   const auto found = std::find(choices.begin(), choices.end(), *input);
   if (found != choices.end()) return static_cast<std::size_t>(found - choices.begin());
-  error(fmt::format("invalid value {}: expected one of {}", in_quotes(*input), joined(choices)));
+  if (!errors_->count_if_full()) error(unknown_word_error("invalid value", *input, choices));
   return std::nullopt;
 }
 

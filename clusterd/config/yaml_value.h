@@ -22,7 +22,8 @@
 
 namespace clusterd::config {
 
-// The position of each path in the files that are read together.
+// The position of each path in the files that are read together. In very large files, only the
+// objects have one, and not all of their keys.
 using Places = std::map<std::string, Place>;
 
 class YamlValue {
@@ -34,8 +35,8 @@ class YamlValue {
   // appends an error, if the text is not supported YAML (yaml_tree.h). `errors` and `places` must
   // outlive all values of the file.
   [[nodiscard]] static std::optional<std::vector<YamlValue>> documents(const std::string& file,
-                                                                       const std::string& text,
-                                                                       AliasBudget& budget,
+                                                                       std::string text,
+                                                                       YamlSession& session,
                                                                        ConfigErrors& errors,
                                                                        Places& places);
   // Like documents(), but a second document is an error. An empty file gives a null value.
@@ -54,7 +55,7 @@ class YamlValue {
   // Records an error at this value.
   void error(const std::string& message) const;
   // Records this position for another path too.
-  void add_alias(const std::string& path) const { places_->emplace(path, place_); }
+  void add_alias(const std::string& path) const;
 
   // The next two functions read null as an empty mapping. They return false, and record an error,
   // if the value has another type.
@@ -87,6 +88,7 @@ class YamlValue {
   [[nodiscard]] YamlValue child(const YamlNode& node, std::string path) const;
   [[nodiscard]] std::string path_of(std::string_view key) const;
   [[nodiscard]] std::optional<std::string> scalar() const;
+  [[nodiscard]] std::optional<char32_t> pasted_character() const;
 
   std::shared_ptr<const YamlNode> node_;  // shares ownership of the whole file's tree
   Place place_;

@@ -3,10 +3,10 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
-#include <numeric>
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/base/spelling.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/credentials.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
@@ -137,23 +137,6 @@ void add_commands(CLI::App& parent, const std::string& heading, const Commands& 
   }
 }
 
-// Counts the insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`.
-std::size_t edit_distance(const std::string& a, const std::string& b) {
-  std::vector cost(a.size() + 1, std::vector<std::size_t>(b.size() + 1));
-  std::iota(cost[0].begin(), cost[0].end(), std::size_t{0});
-  for (std::size_t i = 1; i <= a.size(); ++i) {
-    cost[i][0] = i;
-    for (std::size_t j = 1; j <= b.size(); ++j) {
-      cost[i][j] = std::min({cost[i - 1][j] + 1, cost[i][j - 1] + 1,
-                             cost[i - 1][j - 1] + (a[i - 1] == b[j - 1] ? 0U : 1U)});
-      if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1]) {
-        cost[i][j] = std::min(cost[i][j], cost[i - 2][j - 2] + 1);
-      }
-    }
-  }
-  return cost.back().back();
-}
-
 // Returns the words that invoke the command, such as "clusterctl vm start".
 std::string invocation(const CLI::App& app) {
   return (app.get_parent() == nullptr ? "" : invocation(*app.get_parent()) + " ") + app.get_name();
@@ -205,10 +188,9 @@ std::vector<std::string> similar_commands(const CLI::App& parent, const std::str
     for (const CLI::App* command : app.get_subcommands({})) {
       const std::string& name = command->get_name();
       const bool shortened = word.size() >= 3 && name != word && name.starts_with(word);
-      const std::size_t distance = shortened ? 1 : edit_distance(lower_ascii(word), name);
-      if (distance > (word.size() > 5 ? 2U : 1U)) continue;
-      if (distance > 0 && !only_prints(*command)) continue;
-      found[{distance, rank}].push_back(invocation(*command));
+      const auto distance = shortened ? std::optional<std::size_t>(1) : typing_errors(word, name);
+      if (!distance || (*distance > 0 && !only_prints(*command))) continue;
+      found[{*distance, rank}].push_back(invocation(*command));
     }
   };
   search(parent, 0);

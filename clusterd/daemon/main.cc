@@ -69,6 +69,7 @@ int main(int argc, char** argv) {
   const auto loaded = clusterd::config::load_node_settings(file);
   if (const auto* errors = std::get_if<clusterd::config::ConfigErrors>(&loaded)) {
     for (const auto& error : *errors) std::fprintf(stderr, "%s\n", error.str().c_str());
+    if (errors->left_out() != 0) std::fprintf(stderr, "and %zu more\n", errors->left_out());
     return 1;
   }
   const auto& node = std::get<clusterd::config::NodeSettings>(loaded);

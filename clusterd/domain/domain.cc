@@ -243,12 +243,16 @@ class DomainReader {
   void read_huge_pages(const pugi::xml_node& pages) {
     if (!pages) return;
     std::map<std::string, std::uint64_t> amounts;
+    std::vector<std::pair<pugi::xml_node, std::optional<std::vector<bool>>>> nodesets;
+    for (const auto& page : pages.children("page")) {
+      const std::string nodeset = attribute_of(page, "nodeset");
+      auto& mask = nodesets.emplace_back(page, std::nullopt).second;
+      if (!nodeset.empty()) mask = parse_number_mask(nodeset).value_or(std::vector<bool>());
+    }
     for (const auto& [cell, bytes] : cells_) {
       pugi::xml_node chosen;
-      for (const auto& page : pages.children("page")) {
-        const std::string nodeset = attribute_of(page, "nodeset");
-        const auto cells = parse_number_set(nodeset);
-        if (nodeset.empty() ? !chosen : cells && cells->contains(cell)) chosen = page;
+      for (const auto& [page, mask] : nodesets) {
+        if (mask ? cell < mask->size() && (*mask)[cell] : !chosen) chosen = page;
       }
       if (chosen) {
         amounts[std::to_string(bytes_of(chosen, attribute_of(chosen, "size")) / 1024)] += bytes;

@@ -50,9 +50,9 @@ std::optional<std::uint64_t> unit_bytes(std::string_view unit) {
   return bytes;
 }
 
-std::optional<std::set<std::uint64_t>> parse_number_set(std::string_view list) {
+std::optional<std::vector<bool>> parse_number_mask(std::string_view list) {
   constexpr std::uint64_t kMaxNumber = 16383;  // VIR_DOMAIN_CPUMASK_LEN - 1
-  std::set<std::uint64_t> numbers;
+  std::vector<bool> mask;
   while (!list.empty()) {
     const std::string item = trimmed(list.substr(0, list.find(',')));
     list.remove_prefix(std::min(list.find(','), list.size() - 1) + 1);
@@ -62,13 +62,20 @@ std::optional<std::set<std::uint64_t>> parse_number_set(std::string_view list) {
     const auto first = parse_whole(trimmed(range.substr(0, dash)));
     const auto last = dash == range.npos ? first : parse_whole(trimmed(range.substr(dash + 1)));
     if (!first || !last || *last > kMaxNumber) return std::nullopt;
-    for (std::uint64_t number = *first; number <= *last; ++number) {
-      if (excludes) {
-        numbers.erase(number);
-      } else {
-        numbers.insert(number);
-      }
-    }
+    if (*first > *last) continue;
+    if (mask.size() <= *last) mask.resize(*last + 1);
+    std::fill(mask.begin() + static_cast<std::ptrdiff_t>(*first),
+              mask.begin() + static_cast<std::ptrdiff_t>(*last + 1), !excludes);
+  }
+  return mask;
+}
+
+std::optional<std::set<std::uint64_t>> parse_number_set(std::string_view list) {
+  const auto mask = parse_number_mask(list);
+  if (!mask) return std::nullopt;
+  std::set<std::uint64_t> numbers;
+  for (std::uint64_t number = 0; number < mask->size(); ++number) {
+    if ((*mask)[number]) numbers.insert(numbers.end(), number);
   }
   return numbers;
 }

@@ -29,6 +29,8 @@ namespace clusterd::domain {
 
 // Returns the CPUs or NUMA nodes in a list such as "0-3,^2,8", or nullopt if the list is invalid.
 [[nodiscard]] std::optional<std::set<std::uint64_t>> parse_number_set(std::string_view list);
+// The same as a mask, which ends with the highest number that the list mentions.
+[[nodiscard]] std::optional<std::vector<bool>> parse_number_mask(std::string_view list);
 
 // Returns the TCP ports of a network disk whose <host> has none; empty for an unknown protocol.
 [[nodiscard]] std::vector<std::string> default_ports(const std::string& protocol);

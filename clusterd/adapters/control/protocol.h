@@ -33,7 +33,7 @@ inline constexpr std::uint32_t kMagic = 0x31444c43;  // "CLD1" on the wire
 inline constexpr std::uint32_t kVersion = 4;
 inline constexpr std::size_t kHeaderSize = 12;
 // The largest message body in bytes: the largest configuration and the fields around it.
-inline constexpr std::size_t kMaxBody = limits::kDeclarations + 1024 * 1024;
+inline constexpr std::size_t kMaxBody = limits::kRequest + 1024 * 1024;
 
 // Returns the socket address of `path`. Fails if the path is too long for a Unix socket.
 [[nodiscard]] Result<sockaddr_un> socket_address(const std::string& path);

@@ -105,7 +105,7 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   if (!arguments.skip_schema) {
     for (Finding& finding : check_domain_schema(loaded)) offline.findings.push_back(finding);
   }
-  const Json findings = print_findings(json_of(offline.findings), loaded, "saved status");
+  const Json findings = print_findings(offline.findings, loaded, "saved status");
   if (contains_error(findings)) {
     return finish(options, {ReplyCode::rejected, {notice::ctl_plan_invalid()}},
                   {{"findings", findings}});

@@ -1,10 +1,11 @@
 #include "clusterd/ctl/config/config_check.h"
 
 #include <map>
-#include <pugixml.hpp>
 
 #include "clusterd/codec/validate.h"
 #include "clusterd/config/generate_domains.h"
+#include "clusterd/config/guest_checks.h"
+#include "clusterd/config/nat_networks.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/engine/admin/commands/validate_change.h"
@@ -42,20 +43,6 @@ std::vector<Finding> findings_of_first_apply(const Declarations& declared) {
   return findings;
 }
 
-bool is_libvirt_bridge(std::string_view name) {
-  constexpr std::string_view kPrefix = "virbr";
-  return name.starts_with(kPrefix) && name.size() > kPrefix.size() &&
-         name.find_first_not_of("0123456789", kPrefix.size()) == name.npos;
-}
-
-bool forwards_by_nat(const std::string& network, const NetworkXml& network_xml) {
-  const auto xml = network_xml ? network_xml(network) : std::nullopt;
-  pugi::xml_document document;
-  if (!xml || !document.load_string(xml->c_str())) return network == "default";
-  const pugi::xml_node forward = document.child("network").child("forward");
-  return forward && std::string_view(forward.attribute("mode").as_string("nat")) == "nat";
-}
-
 int run_config_check(const Options& options, const ConfigCheckArguments& arguments) {
   config::LoadedDeclarations loaded = config::load_declarations(
       arguments.paths, arguments.skip_agents ? config::AgentMetadata() : agent::agent_metadata);
@@ -65,14 +52,19 @@ int run_config_check(const Options& options, const ConfigCheckArguments& argumen
   if (first_error(found) == nullptr) {
     for (Finding& finding : findings_of_first_apply(declared)) found.push_back(std::move(finding));
   }
-  for (Finding& warning : check_nat_networks(declared)) found.push_back(std::move(warning));
+  for (Finding& finding : config::check_guests(declared)) found.push_back(std::move(finding));
+  for (const auto& [name, vm] : declared.vms) {
+    for (Finding& warning : config::check_nat_networks(declared, name)) {
+      found.push_back(std::move(warning));
+    }
+  }
   if (!arguments.skip_schema) {
     for (Finding& warning : check_domain_schema(loaded)) found.push_back(std::move(warning));
   }
   if (arguments.skip_agents && !declared.fence_devices.empty()) {
     found.push_back({"fence_devices", notice::ctl_check_agents_skipped(), Severity::warning});
   }
-  const Json findings = print_findings(json_of(found), loaded, "configuration");
+  const Json findings = print_findings(std::move(found), loaded, "configuration");
   const Notice passed = notice::ctl_check_passed(declared.nodes.size(), declared.vms.size());
   const ControlReply result = contains_error(findings)
                                   ? ControlReply{ReplyCode::rejected, {notice::ctl_check_invalid()}}
@@ -81,40 +73,6 @@ int run_config_check(const Options& options, const ConfigCheckArguments& argumen
 }
 
 }  // namespace
-
-std::vector<Finding> check_nat_networks(const Declarations& declared,
-                                        const NetworkXml& network_xml) {
-  std::vector<Finding> warnings;
-  std::map<std::string, bool> uses_nat;
-  for (const auto& [name, vm] : declared.vms) {
-    const auto warn = [&, path = "vms." + name](const std::string& key, Notice problem) {
-      warnings.push_back({path + key, std::move(problem), Severity::warning});
-    };
-    for (const auto& [key, network] : vm.hardware.networks) {
-      if (!is_libvirt_bridge(network.bridge)) continue;
-      warn(".networks." + key + ".bridge", notice::config_nat_network(network.bridge));
-    }
-    const auto xml = declared.domain_xml.find(vm.domain.xml);
-    if (vm.hardware.is_set() || xml == declared.domain_xml.end()) continue;
-    pugi::xml_document document;
-    if (!document.load_string(xml->second.text().c_str())) continue;  // the loader reports it
-    for (const auto& nic : document.child("domain").child("devices").children("interface")) {
-      const std::string network = nic.child("source").attribute("network").value();
-      const std::string bridge = nic.child("source").attribute("bridge").value();
-      if (std::string_view(nic.attribute("type").value()) == "user") {
-        const std::string mac = nic.child("mac").attribute("address").value();
-        warn(".domain", notice::config_user_network(mac));
-      } else if (!network.empty()) {
-        const auto [known, is_new] = uses_nat.try_emplace(network);
-        if (is_new) known->second = forwards_by_nat(network, network_xml);
-        if (known->second) warn(".domain", notice::config_nat_network(network));
-      } else if (is_libvirt_bridge(bridge)) {
-        warn(".domain", notice::config_nat_network(bridge));
-      }
-    }
-  }
-  return warnings;
-}
 
 Command config_check_command() {
   static ConfigCheckArguments arguments;

@@ -118,6 +118,7 @@ class SchemaChecker {
     xmlNode* root = xmlDocGetRootElement(document.get());
     std::set<std::string> controllers = remove_known_controllers(root);
     if (is_valid(document.get())) return valid_controllers_.merge(controllers);
+    if (errors.count_if_full()) return;
     const std::size_t earlier_errors = errors.size();
     const auto examine = [&](xmlNode* part) {
       if (const auto cause = cause_in_part(part)) report(cause->line, cause->message);

@@ -8,7 +8,9 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/model/config/finding_limit.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/config_limits.h"
 #include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
@@ -67,10 +69,17 @@ Json print_findings(const Json& findings, const config::LoadedDeclarations& load
         json_of(std::vector<Finding>{{"", notice::ctl_file_invalid(error.message)}}).at(0);
   }
   print_in_files();
+  if (loaded.errors.left_out() != 0) {
+    const Notice more = notice::config_errors_left_out(loaded.errors.left_out());
+    print_error(render(more));
+    printed.emplace_back(json_of(std::vector<Finding>{{"", more}}).at(0))["location"] = nullptr;
+  }
   // The loader has reported why a domain is missing. Findings about the empty one would mislead.
   std::set<std::string> unread;
   for (const Json& finding : findings) {
-    const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
+    const bool is_summary = field(finding, "code") == notice::config_more_findings.name;
+    const Json& first = is_summary ? finding.at("args").at("first") : finding;
+    const bool no_domain = field(first, "code") == notice::config_domain_missing.name;
     if (no_domain && !loaded.errors.empty()) unread.insert(field(finding, "path"));
   }
   for (const bool errors : {true, false}) {
@@ -88,6 +97,11 @@ Json print_findings(const Json& findings, const config::LoadedDeclarations& load
     print_in_files();
   }
   return printed;
+}
+
+Json print_findings(std::vector<Finding> findings, const config::LoadedDeclarations& loaded,
+                    std::string_view origin) {
+  return print_findings(json_of(limit_findings(std::move(findings))), loaded, origin);
 }
 
 bool contains_error(const Json& findings) {

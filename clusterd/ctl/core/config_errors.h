@@ -16,6 +16,9 @@ namespace clusterd::ctl {
 // `findings`, which is json_of() a list of findings, each with an additional "location".
 Json print_findings(const Json& findings, const config::LoadedDeclarations& loaded,
                     std::string_view origin);
+// The same for findings that limit_findings() has not yet reduced.
+Json print_findings(std::vector<Finding> findings, const config::LoadedDeclarations& loaded,
+                    std::string_view origin);
 
 // Returns whether any of the findings is an error.
 [[nodiscard]] bool contains_error(const Json& findings);

@@ -81,7 +81,7 @@ Json check_imported(const std::string& file) {
   config::LoadedDeclarations loaded = config::load_declarations(file, {});
   std::vector<Finding> findings = check(merge(Configuration{}, loaded.declarations), Purpose::plan);
   for (Finding& finding : check_domain_schema(loaded)) findings.push_back(std::move(finding));
-  return print_findings(json_of(findings), loaded, file);
+  return print_findings(findings, loaded, file);
 }
 
 int write_import(const Options& options, const ImportArguments& arguments, const Cib& cib,

@@ -5,6 +5,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/admin/commands/rename_vms.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/effective_domain.h"
@@ -16,8 +17,10 @@
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
+#include "clusterd/engine/whatif/expected_problems.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/retention_changes.h"
+#include "clusterd/model/config/finding_limit.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/review.h"
 #include "clusterd/notices/watchdog.h"
@@ -249,9 +252,11 @@ void assume_applied(ClusterState& state, const std::vector<Consequence>& consequ
 // Completes the review of a valid change. `copy` begins as a copy of `state`.
 ConfigurationReview with_consequences(ConfigurationReview result, const ClusterState& state,
                                       ClusterState& copy, const ChangeConfiguration& change,
-                                      ClusterTime now) {
+                                      ClusterTime now,
+                                      const std::vector<ExpectedProblem>& problems) {
   std::vector<Finding>& findings = result.validated.findings;
   copy = with_configuration(std::move(copy), result.validated.next, change.force_vms);
+  assume_problems(copy, problems);
   auto repaired = after_repairs(copy, now);  // as in admission control
   if (auto with_room = after_making_room(repaired ? *repaired : copy, now)) {
     repaired = std::move(with_room);
@@ -264,10 +269,12 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
     if (first_error(findings) != nullptr) return result;
   }
   for (Finding& warning : too_few_nodes_findings(copy)) findings.push_back(std::move(warning));
-  for (Finding& warning : retention_findings(state.config, result.validated.next)) {
+  const Configuration stored =
+      with_renamed_vms(state.config, renames_in(state, result.validated.next.vms));
+  for (Finding& warning : retention_findings(stored, result.validated.next)) {
     findings.push_back(std::move(warning));
   }
-  warn_about_scheduled_sizes(state.config, result.validated.next, findings);
+  warn_about_scheduled_sizes(stored, result.validated.next, findings);
   result.removals = find_removals(state, result.validated.next, change.force_vms);
   result.consequences = await_dead_nodes(state, copy);
   const VmPlan plan = plan_vms(copy, now);
@@ -278,6 +285,7 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
   assume_applied(copy, result.consequences);
   result.reserve = report_reserve(copy, capacity, now);
   warn_about_watchdogs(state, copy, *result.reserve, findings);
+  qualify_review(result, copy, problems);
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
   return result;
@@ -286,15 +294,19 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
 }  // namespace
 
 ConfigurationReview review(const ClusterState& state, const ChangeConfiguration& change,
-                           ClusterTime now, ScratchState* scratch) {
+                           ClusterTime now, ScratchState* scratch,
+                           const std::vector<ExpectedProblem>& problems) {
   ConfigurationReview result;
   result.validated = validate_change(state, change);
   result.through_profile = changed_by_profile(state.config, result.validated.next);
-  if (first_error(result.validated.findings) != nullptr) return result;
-  ScratchState own;
-  return (scratch != nullptr ? *scratch : own).with_copy_of(state, [&](ClusterState& copy) {
-    return with_consequences(std::move(result), state, copy, change, now);
-  });
+  if (first_error(result.validated.findings) == nullptr) {
+    ScratchState own;
+    result = (scratch != nullptr ? *scratch : own).with_copy_of(state, [&](ClusterState& copy) {
+      return with_consequences(std::move(result), state, copy, change, now, problems);
+    });
+  }
+  result.validated.findings = limit_findings(std::move(result.validated.findings));
+  return result;
 }
 
 }  // namespace clusterd

@@ -1,6 +1,7 @@
 #include "clusterd/model/config/check.h"
 
 #include <algorithm>
+#include <span>
 
 #include "clusterd/model/api/permission.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
@@ -14,6 +15,7 @@
 #include "clusterd/model/config/check_sites.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/fence_target.h"
+#include "clusterd/model/config/finding_limit.h"
 #include "clusterd/model/config/heartbeat_gap.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
@@ -69,14 +71,20 @@ class Checker {
     for (Finding& finding : check_placement(config_, resolved_, purpose_)) {
       findings_.push_back(std::move(finding));
     }
+    for (Finding& summary : limit_.summaries()) findings_.push_back(std::move(summary));
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.path < b.path; });
     return std::move(findings_);
   }
 
  private:
+  // CheckScope needs every warning. A configuration with an error is never stored.
+  void add(Finding finding) {
+    if (finding.severity == Severity::error && !limit_.admits(finding)) return;
+    findings_.push_back(std::move(finding));
+  }
   void error(const std::string& path, Notice problem) {
-    findings_.push_back({path, std::move(problem), Severity::error});
+    add({path, std::move(problem), Severity::error});
   }
   void warn(const std::string& path, Notice problem) {
     findings_.push_back({path, std::move(problem), Severity::warning});
@@ -268,7 +276,7 @@ class Checker {
     const auto check_node_names = [&](const char* key, const Names& names) {
       for (const auto& name : names) {
         if (config_.nodes.contains(name)) continue;
-        findings_.push_back({item(key, name), notice::config_unknown_node(name), node_severity()});
+        add({item(key, name), notice::config_unknown_node(name), node_severity()});
       }
     };
     const auto check_vm_names = [&](const char* key, const Names& names) {
@@ -334,12 +342,13 @@ class Checker {
   // no recursion, because a chain can contain thousands of VMs.
   void find_start_cycles(const std::string& first, Names& finished) {
     std::vector<std::string> trail;
+    std::map<std::string, std::size_t> positions;  // in `trail`
     std::vector<Names> unvisited;  // the remaining dependencies of each VM in `trail`
     const auto enter = [&](const std::string& name) {
       const auto vm = resolved_.find(name);
       if (vm == resolved_.end() || finished.contains(name)) return;
-      const auto repeated = std::find(trail.begin(), trail.end(), name);
-      if (repeated != trail.end()) return report_cycle({repeated, trail.end()});
+      const auto [position, is_new] = positions.try_emplace(name, trail.size());
+      if (!is_new) return report_cycle(std::span(trail).subspan(position->second));
       trail.push_back(name);
       unvisited.push_back(vm->second.start_after);
       unvisited.back().erase(name);  // check_references() reports a self-reference
@@ -359,7 +368,9 @@ class Checker {
   }
 
   // Reports the cycle at the VM whose name sorts first.
-  void report_cycle(std::vector<std::string> cycle) {
+  void report_cycle(std::span<const std::string> vms) {
+    if (limit_.count_if_full(notice::config_start_cycle, Severity::error)) return;
+    std::vector<std::string> cycle(vms.begin(), vms.end());
     std::rotate(cycle.begin(), std::min_element(cycle.begin(), cycle.end()), cycle.end());
     cycle.push_back(cycle.front());
     error("vms." + cycle.front() + ".start_after", notice::config_start_cycle(cycle));
@@ -370,6 +381,7 @@ class Checker {
   const Purpose purpose_;
   std::map<std::string, ResolvedVm> resolved_;
   std::vector<Finding> findings_;
+  FindingLimit limit_;
 };
 
 }  // namespace

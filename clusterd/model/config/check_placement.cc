@@ -6,6 +6,7 @@
 
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/anti_affinity.h"
+#include "clusterd/model/config/finding_limit.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/config.h"
@@ -33,12 +34,7 @@ struct Vm {
 };
 
 bool allows(const ResolvedVm& vm, const Node& node) {
-  const PlacementRules& rules = vm.placement;
-  const bool named = rules.allow.contains(*node.name);
-  if (node.declared->role == NodeRole::quorum) return false;
-  if (node.declared->exclusive && !named) return false;
-  if (unmatched_label(rules, node.declared) != nullptr) return false;
-  return !rules.avoid.contains(*node.name) && (rules.allow.empty() || named);
+  return rules_permit(vm.placement, *node.name, node.declared);
 }
 
 bool provides(const Node& node, const Names& needs) {
@@ -84,6 +80,7 @@ class PlacementChecker {
       check_common_node(group);
       check_preemptible(group);
     }
+    for (Finding& summary : conflicts_.summaries()) findings_.push_back(std::move(summary));
     if (purpose != Purpose::replica) check_anti_affinity();
     return std::move(findings_);
   }
@@ -188,8 +185,10 @@ class PlacementChecker {
       for (const auto& name : vm.rules->placement.anti_affinity) {
         const auto other = find(name);
         if (!other || *other == member || vms_[*other].group != vm.group) continue;
+        if (conflicts_.count_if_full(notice::config_affinity_conflict, Severity::error)) continue;
         report(vm, ".placement.anti_affinity[" + name + "]",
                notice::config_affinity_conflict(*vm.name, name, affinity_chain(member, *other)));
+        if (!conflicts_.admits(findings_.back())) findings_.pop_back();
       }
     }
   }
@@ -410,6 +409,7 @@ class PlacementChecker {
   std::vector<Vm> vms_;      // sorted by name
   std::vector<Indices> groups_;
   std::vector<Finding> findings_;
+  FindingLimit conflicts_;  // each pair of VMs can have one
 };
 
 }  // namespace

@@ -22,7 +22,7 @@ inline void check_text(std::string_view text) {
 // Requires that every error has a message and a valid position. `text` is the contents of `file`.
 inline void check_errors(const config::ConfigErrors& errors, std::string_view file,
                          std::string_view text) {
-  const auto lines = 1 + std::count(text.begin(), text.end(), '\n');
+  const auto lines = 1 + std::ranges::count(text, '\n') + std::ranges::count(text, '\r');
   for (const config::ConfigError& error : errors) {
     check_text(error.message);
     CLUSTERD_ASSERT(!error.place.file.empty());

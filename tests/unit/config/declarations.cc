@@ -295,7 +295,7 @@ TEST_CASE("declarations: one pass reports all errors of a file") {
   expect_errors(kNodes +
                     "clutser: {}\nvms:\n  web1:\n    domain: web1.xml\n    priority: high\n"
                     "    placement: { prefer: n/, away: [web2] }\n    rto: 60\n",
-                {"lab.yaml:4:1: \"clutser\": expected one of cluster, fence_devices",
+                {"lab.yaml:4:1: \"clutser\" (did you mean \"cluster\"?): expected one of cluster",
                  "lab.yaml:8:15: invalid number \"high\"", "lab.yaml:9:26: invalid name",
                  "lab.yaml:9:30: unknown key \"away\"", "lab.yaml:10:10: invalid duration \"60\""});
 }
@@ -354,7 +354,7 @@ TEST_CASE("declarations: invalid or unsupported YAML is rejected") {
   // The parser would silently ignore the text after a NUL byte.
   expect_errors(kNodes + "# " + '\0' + "\nvms: 5\n", {"lab.yaml:4:3: control character"});
   expect_errors(std::string(200, '[') + "\n", {"lab.yaml:1:17: nested too deeply"});
-  expect_errors(std::string(10'000'000, '#'), {"lab.yaml:1:1: 10000000 bytes"});
+  expect_errors(std::string(10'000'000, '#'), {"lab.yaml:1:1: comment is too long"});
   Folder folder;
   CHECK(Read(folder, "absent.yaml").only({"absent.yaml:1:1: no such file"}));
   CHECK(Read(folder, "").lines.size() == 1);
@@ -700,6 +700,8 @@ void add_keys(std::map<std::string, KeyCells>& keys, const std::string& path, co
 TEST_CASE("reference: the tables of configuration keys are up to date") {
   // These keys have custom readers.
   std::map<std::string, KeyCells> keys = {{"vms.health.preset", {}},
+                                          {"vms.cloud_init.user_data_file", {}},
+                                          {"vms.cloud_init.network_config_file", {}},
                                           {"settings.virt_type", {}},
                                           {"settings.arm_watchdog", {}},
                                           {"settings.web_config", {}},

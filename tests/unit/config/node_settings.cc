@@ -19,7 +19,7 @@ using namespace clusterd::config;
 
 namespace {
 
-std::variant<NodeSettings, std::vector<ConfigError>> load_text(const std::string& text) {
+std::variant<NodeSettings, ConfigErrors> load_text(const std::string& text) {
   const std::string file = "/tmp/clusterd-settings-" + std::to_string(getpid()) + ".yaml";
   std::ofstream(file) << text;
   auto loaded = load_node_settings(file);
@@ -30,8 +30,8 @@ std::variant<NodeSettings, std::vector<ConfigError>> load_text(const std::string
 std::vector<std::string> errors_of(const std::string& text) {
   const auto loaded = load_text(text);
   std::vector<std::string> lines;
-  REQUIRE(std::holds_alternative<std::vector<ConfigError>>(loaded));
-  for (const ConfigError& error : std::get<std::vector<ConfigError>>(loaded)) {
+  REQUIRE(std::holds_alternative<ConfigErrors>(loaded));
+  for (const ConfigError& error : std::get<ConfigErrors>(loaded)) {
     lines.push_back(std::to_string(error.place.line) + ":" + std::to_string(error.place.column));
   }
   return lines;

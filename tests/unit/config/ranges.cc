@@ -82,8 +82,10 @@ class BoundsWalk {
     CHECK(std::string(rejection->parts.at(1).text) == path);
     // The export omits port 0, which is the default, so the loader reports the probe instead.
     if (path.ends_with(".port")) return;
+    // Some lists of one item are exported without brackets.
+    const std::string single = path.ends_with("[0]") ? path.substr(0, path.size() - 3) : path;
     CHECK(std::any_of(errors.begin(), errors.end(), [&](const ConfigError& error) {
-      return error.message.starts_with(path + ": ");
+      return error.message.starts_with(path + ": ") || error.message.starts_with(single + ": ");
     }));
   }
 

@@ -194,6 +194,7 @@ class Loadable {
   void rules(CloudInit& c) { c.user_data = text(); }
   void rules(VmDeclaration& vm) {
     if (prng_.chance(500)) vm.profile.clear();
+    vm.filled_with.clear();  // the plan of a change derives it
     if (!vm.hardware.is_set() || prng_.chance(500)) {
       vm.hardware = {};
       return;

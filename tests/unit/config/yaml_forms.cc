@@ -88,7 +88,7 @@ TEST_CASE("yaml forms: the expansion of aliases is bounded in size and depth") {
   CHECK(errors_in(deep).size() == 1);
 
   std::string wide = "x-a: &a " + std::string(100'000, 'x') + "\nx-b:\n";
-  for (int i = 0; i < 200; ++i) wide += "  - *a\n";
+  for (int i = 0; i < 600; ++i) wide += "  - *a\n";
   Tree tree;
   tree.write("a.yaml", wide);
   CHECK(tree.load().errors.empty());
@@ -235,14 +235,6 @@ TEST_CASE("yaml files: a domain is relative to its YAML file, also behind a link
   const LoadedDeclarations loaded = load_declarations(tree.path + GENERATE("/real", "/top"), {});
   CHECK(loaded.errors.empty());
   CHECK(loaded.domain_files.size() == 1);
-}
-
-TEST_CASE("yaml files: nothing is read from a tree with too many files") {
-  const Tree tree;
-  for (int i = 0; i <= 1000; ++i) tree.write(fmt::format("{}/{}.yaml", i % 2, i), "nodes: { a: }");
-  const LoadedDeclarations loaded = tree.load();
-  CHECK(loaded.errors.size() == 1);
-  CHECK(loaded.declarations.nodes.empty());
 }
 
 TEST_CASE("yaml forms: a description may be a block, but has no control characters") {

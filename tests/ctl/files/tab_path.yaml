@@ -1,0 +1,2 @@
+storage:
+  shared: { directory: "/srv/a\tb" }
