@@ -329,6 +329,7 @@ static void describe(JsonObject& out, const VmReport& vm) {
   out("health", vm.health);
   out("addresses", vm.addresses,
       "The IP addresses that the guest agent currently reports. The guest controls them.");
+  out("never_started", vm.never_started, "The VM has neither run here nor been restored.");
   out("priority", vm.priority);
   describe(out, vm.size);
   out("preemptible", vm.preemptible);
@@ -575,7 +576,9 @@ static void describe(JsonObject& out, const VolumeReport& volume) {
   out("size", volume.record.size, "In bytes, as the guest sees it.");
   out("since", volume.record.since);
   out("last_vm", volume.record.vm);
-  out("used_by", or_null(volume.used_by), "Null if no VM has the volume.");
+  out("used_by", or_null(volume.used_by),
+      "The VM, snapshot, task or image that needs the volume. Null if none is known.");
+  out("reason", volume.reason, "Why it is needed, or has not been checked. Null if it is unused.");
   out("deleting", volume.deleting);
 }
 

@@ -1,12 +1,13 @@
 #include "clusterd/config/volume_orders.h"
 
 #include <fmt/core.h>
-#include <yaml-cpp/yaml.h>
 
 #include <algorithm>
 
 #include "clusterd/base/text.h"
-#include "clusterd/domain/generated_domain.h"
+#include "clusterd/config/cloud_init_data.h"
+#include "clusterd/config/guest_network.h"
+#include "clusterd/config/quoted_yaml.h"
 #include "clusterd/model/config/storage_queries.h"
 
 namespace clusterd::config {
@@ -29,45 +30,17 @@ if command -v systemd-machine-id-setup >/dev/null; then
 fi
 )";
 
-// cloud-init reads YAML 1.1, in which an unquoted MAC address or host name can be a number.
-template <class Value>
-std::string quoted_yaml(const Value& value) {
-  YAML::Emitter out;
-  out.SetStringFormat(YAML::DoubleQuoted);
-  out.SetSeqFormat(YAML::Flow);
-  out << value;
-  return out.c_str();
-}
-
 bool is_clone(const VmHardware& hardware) {
   return std::ranges::any_of(hardware.disks,
                              [](const auto& disk) { return !disk.second.from.empty(); });
 }
 
-// The format is "Networking config Version 2" of cloud-init's reference.
-std::string network_config_of(const VmHardware& hardware) {
-  std::string text = "version: 2\nethernets:\n";
-  for (const auto& [name, network] : hardware.networks) {
-    text += fmt::format("  {0}:\n    match: {{macaddress: {1}}}\n    set-name: {0}\n", name,
-                        quoted_yaml(domain::mac_address(hardware, name)));
-    if (network.address.empty()) {
-      text += "    dhcp4: true\n";
-      // By default, the client would identify itself by the machine id of the original.
-      if (is_clone(hardware)) text += "    dhcp-identifier: mac\n";
-      continue;
-    }
-    text += "    addresses: " + quoted_yaml(network.address) + "\n";
-    if (!network.dns.empty()) {
-      text += "    nameservers: {addresses: " + quoted_yaml(network.dns) + "}\n";
-    }
-    if (!network.gateway.empty()) text += "    routes:\n";
-    for (const std::string& gateway : network.gateway) {
-      text += fmt::format("      - {{to: \"{}\", via: {}}}\n",
-                          gateway.find(':') == gateway.npos ? "0.0.0.0/0" : "::/0",
-                          quoted_yaml(gateway));
-    }
-  }
-  return text;
+// A template that has never booted has no agent yet. The script is a part of its own, because the
+// user's `runcmd` would replace one of ours.
+std::string vendor_data_of(const VmHardware& hardware) {
+  if (!is_clone(hardware)) return kAgentVendorData;
+  return "#cloud-config-archive\n" +
+         quoted_yaml(std::vector<std::string>{kAgentVendorData, kCloneVendorData}) + "\n";
 }
 
 }  // namespace
@@ -88,12 +61,15 @@ std::map<std::string, std::string> seed_files(const std::string& vm, const VmHar
   if (!seed.ssh_keys.empty()) meta += "public-keys: " + quoted_yaml(seed.ssh_keys) + "\n";
   std::map<std::string, std::string> files{
       {"meta-data", meta},
-      {"user-data", seed.user_data.empty() ? "#cloud-config\n{}\n" : seed.user_data},
-      {"vendor-data", is_clone(hardware) ? kCloneVendorData : kAgentVendorData}};
-  if (has_addresses(hardware) || (is_clone(hardware) && !hardware.networks.empty())) {
-    files["network-config"] = network_config_of(hardware);
+      {"user-data",
+       seed.user_data.empty() ? "#cloud-config\n{}\n" : clean_guest_text(seed.user_data, hardware)},
+      {"vendor-data", vendor_data_of(hardware)}};
+  // Without this file, cloud-init configures exactly one interface.
+  if (!seed.network_config.empty()) {
+    files["network-config"] = clean_guest_text(seed.network_config, hardware);
+  } else if (has_addresses(hardware) || hardware.networks.size() > (is_clone(hardware) ? 0U : 1U)) {
+    files["network-config"] = network_config_of(hardware, is_clone(hardware));
   }
-  if (!seed.network_config.empty()) files["network-config"] = seed.network_config;
   return files;
 }
 
@@ -116,6 +92,7 @@ std::vector<VolumeOrder> volume_orders(const std::string& name, const VmDeclarat
     } else {
       const DeclaredDisk& disk = vm.hardware.disks.at(volume.target);
       order.content.image = disk.image;
+      order.format = disk.format;
       order.content.clone = cloned_disk(volume.target, disk);
     }
   }

@@ -192,6 +192,14 @@ Json of_section(const VmDeclaration& vm) {
   return mapping;
 }
 
+Json of_section(const CloudInit& seed) {
+  Json mapping = of_table(seed, seed);
+  for (const char* key : {"user_data_file", "network_config_file"}) {
+    mapping["properties"][key] = of_text(schema::formats::text(limits::kDetail));
+  }
+  return mapping;
+}
+
 Json of_section(const DomainFacts&) {
   Json described = of_text(schema::formats::text(limits::kDetail));
   described["description"] = "The file with the libvirt XML, relative to this file";

@@ -7,9 +7,12 @@
 #include <sstream>
 
 #include "clusterd/base/text.h"
+#include "clusterd/config/cloud_init_data.h"
 #include "clusterd/config/config_error.h"
+#include "clusterd/config/image_choice.h"
 #include "clusterd/config/volume_orders.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/adoption.h"
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/model/limits.h"
@@ -25,6 +28,7 @@ struct CreateArguments {
   std::string memory;
   std::optional<std::uint64_t> vcpus;
   std::vector<std::string> images;
+  std::string format;
   std::string size;
   std::vector<std::string> disks;
   std::vector<std::string> volumes;
@@ -44,6 +48,7 @@ struct CreateArguments {
   bool no_wait = false;
   bool dry_run = false;
   bool reuse_volumes = false;
+  config::IdentityChoices identities;
 };
 
 std::string absolute_path(const std::filesystem::path& path) {
@@ -87,12 +92,13 @@ class VmFile {
       if (letter == 'a') out_ << YAML::Key << "disks" << YAML::BeginMap;
       out_ << YAML::Key << std::string("vd") + letter++ << YAML::Flow << YAML::BeginMap;
       put(key, value);
+      if (std::string_view(key) != "size") put("format", given_.format);
       put("size", size);
       put("storage", given_.storage);
       out_ << YAML::EndMap;
     };
     for (const std::string& image : given_.images) {
-      put_disk("image", absolute_path(image), letter == 'a' ? given_.size : "");
+      put_disk("image", config::absolute_image_path(image), letter == 'a' ? given_.size : "");
     }
     for (const std::string& volume : given_.volumes) put_disk("volume", volume, "");
     for (const std::string& size : given_.disks) put_disk("size", size, "");
@@ -132,7 +138,9 @@ class VmFile {
     config::ConfigErrors errors;
     const auto text = config::read_text_file(path, limits::kText, errors);
     if (!text) problem_ = notice::create_file_unusable(path, errors.front().message);
-    return text.value_or("");
+    VmHardware guest;
+    if (given_.os == "windows") guest.os = GuestSystem::windows;
+    return config::clean_guest_text(text.value_or(""), guest);
   }
 
   // A private key must not reach the file.
@@ -207,7 +215,7 @@ int create_vm(const Options& options, const CreateArguments& given) {
     return 0;
   }
   if (const auto failed = check_vm_name_free(options, given.name)) return finish(options, *failed);
-  const NewVmFile vm{given.name, given.to, given.no_wait, given.reuse_volumes};
+  const NewVmFile vm{given.name, given.to, given.no_wait, given.reuse_volumes, given.identities};
   return finish_apply(options, write_and_apply_vm(options, vm, yaml));
 }
 
@@ -232,8 +240,9 @@ ApplyResult write_and_apply_vm(const Options& options, const NewVmFile& given,
   Status written = create_private_directory(given.directory);
   if (written) written = write_new_file(path, yaml);
   if (!written) return {{ReplyCode::rejected, {notice::ctl_write_failed(written.error().message)}}};
-  ApplyResult result =
-      apply_file(options, path, {.reuse_volumes = given.reuse_volumes, .new_vm = given.name});
+  ApplyMode mode{.reuse_volumes = given.reuse_volumes, .new_vm = given.name};
+  mode.identity = given.identities;
+  ApplyResult result = apply_file(options, path, mode);
   ControlReply& reply = result.reply;
   const auto keeps_volumes = [](const Notice& one) { return one == notice::volumes_kept; };
   if (reply.code == ReplyCode::done) {
@@ -263,6 +272,10 @@ Command vm_create_command() {
         .help = "Size of the disk for the first image",
         .needs = "--image"},
        {"--volume", &given.volumes, "Use this existing volume of the storage (repeatable)"},
+       {.name = "--format",
+        .target = &given.format,
+        .help = "Format of each --image and --volume (default: it must be recognizable)",
+        .choices = {"raw", "qcow2"}},
        {"--disk", &given.disks, "Add an empty disk of this size (repeatable)"},
        {"--iso", &given.isos, "CD-ROM image, on shared storage unless the disks are mirrors"},
        {"--storage", &given.storage, "Declared storage for the disks (default: the only one)"},
@@ -293,6 +306,8 @@ Command vm_create_command() {
        {"--to", &given.to, "Directory for the YAML file (default: the current directory)"},
        {"--stopped", &given.stopped, "Declare the VM without starting it"},
        reuse_volumes_argument(given.reuse_volumes),
+       adopt_argument(given.identities.adopt),
+       new_argument(given.identities.fresh),
        {"--no-wait", &given.no_wait, "Return as soon as the VM is declared"},
        {"--dry-run", &given.dry_run, "Only print the YAML"}},
       [](const Options& options) { return create_vm(options, given); }};

@@ -489,6 +489,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report.uuid = id.str();
   report.desired = desired(vm);
   report.declared = vm.declared;
+  report.never_started = !vm.last_host && vm.holders.empty() && vm.disks.lineage == 0;
   report.size = vm.size;
   report.state = condition.state;
   report.reason = std::move(condition.reason);

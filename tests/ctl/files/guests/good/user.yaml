@@ -1,0 +1,4 @@
+#cloud-config
+users: [default, {name: anna}]
+runcmd:
+  - [touch, /run/done]
