@@ -1,4 +1,4 @@
-// ImageFile: reads the bytes of an image, and tells it from other files. Every call can block.
+// ImageFile: reads the bytes of an image, and identifies the file. Every call can block.
 #pragma once
 
 #include <cstdint>
@@ -41,7 +41,7 @@ class ImageFile {
 };
 
 // Identifies the image that the user of clusterctl sees, or returns nullopt if that user cannot
-// open one. `is_remote` tells that this host is not a node, so that only a copy can match.
+// open one. With `is_remote`, this host is not a node, so only a copy can match.
 [[nodiscard]] std::optional<ImageFingerprint> fingerprint_local_image(const std::string& path,
                                                                       bool is_remote);
 

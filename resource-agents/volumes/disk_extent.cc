@@ -147,7 +147,7 @@ std::optional<DiskExtent> raw_disk_extent(const ImageBytes& image) {
 
 std::optional<DiskExtent> qcow2_extent(const ImageBytes& image) {
   constexpr std::size_t kHeaderBytes = 104;
-  constexpr std::uint64_t kMostTables = 4U << 20;  // QEMU's limit
+  constexpr std::uint64_t kMaxTables = 4U << 20;  // QEMU's limit
   DiskExtent extent{"qcow2 metadata", kHeaderBytes};
   if (image.size < extent.bytes) return extent;
   const Fields header(image.read(0, kHeaderBytes));
@@ -156,7 +156,7 @@ std::optional<DiskExtent> qcow2_extent(const ImageBytes& image) {
                            has_features && (header.big(72, 8) & 16) != 0};
   const std::uint64_t tables = header.big(36, 4);
   const std::uint64_t first_level = header.big(40, 8);
-  if (layout.cluster_bits < 9 || layout.cluster_bits > 21 || tables > kMostTables ||
+  if (layout.cluster_bits < 9 || layout.cluster_bits > 21 || tables > kMaxTables ||
       first_level > kClusterOffsetMask) {
     return std::nullopt;
   }

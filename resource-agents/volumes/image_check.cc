@@ -9,7 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/os/image_file.h"
 #include "resource-agents/block/image/destination.h"
-#include "resource-agents/volumes/image_verdict.h"
+#include "resource-agents/volumes/image_rules.h"
 #include "resource-agents/volumes/volume_store.h"
 
 namespace clusterd::volumes {
@@ -72,9 +72,9 @@ Result<std::uint64_t> standalone_size(const block::JobContext& context, block::D
   return info.value().value("virtual-size", std::uint64_t{0});
 }
 
-// Runs a function of image_verdict.h. Fails if the file cannot be read, or if the job is cancelled.
-Result<ImageVerdict> judge_file(const block::JobContext& context, const ImageFile& file,
-                                const std::function<ImageVerdict(const ImageBytes&)>& judge) {
+// Runs a function of image_rules.h. Fails if the file cannot be read, or if the job is cancelled.
+Result<ImageResult> evaluate_file(const block::JobContext& context, const ImageFile& file,
+                                  const std::function<ImageResult(const ImageBytes&)>& evaluate) {
   Status readable = ok_status();
   const auto read = [&](std::uint64_t offset, std::size_t length) {
     if (readable && context.cancelled()) readable = Error{"the job was cancelled"};
@@ -83,39 +83,39 @@ Result<ImageVerdict> judge_file(const block::JobContext& context, const ImageFil
     readable = bytes.error();
     return std::string();
   };
-  const ImageVerdict verdict = judge({file.fingerprint().bytes, read});
+  const ImageResult result = evaluate({file.fingerprint().bytes, read});
   if (!readable) return readable.error();
-  return verdict;
+  return result;
 }
 
-// Adds QEMU's opinion to a verdict. Fails for a fault of either.
-Result<SoundImage> confirm_verdict(const block::JobContext& context, const block::DiskImage& raw,
-                                   const ImageFile& file, ImageVerdict verdict) {
+// Adds QEMU's opinion to a result. Fails for a fault of either.
+Result<SoundImage> confirm_result(const block::JobContext& context, const block::DiskImage& raw,
+                                  const ImageFile& file, ImageResult result) {
   const auto fault = [&] {
-    return Error{describe_fault(verdict, raw.path, file.fingerprint().bytes)};
+    return Error{describe_fault(result, raw.path, file.fingerprint().bytes)};
   };
-  if (verdict.fault != ImageFault::none) return fault();
-  const block::DiskImage image = with_format(raw, verdict.format);
+  if (result.fault != ImageFault::none) return fault();
+  const block::DiskImage image = with_format(raw, result.format);
   const auto size = standalone_size(context, image);
   if (!size) return size.error();
-  if (size.value() == 0) verdict.fault = ImageFault::empty;
-  if (verdict.format == ImageFormat::qcow2) {
+  if (size.value() == 0) result.fault = ImageFault::empty;
+  if (result.format == ImageFormat::qcow2) {
     const auto check = block::check_qcow2(context, image);
     if (!check) return check.error();
-    verdict = judge_qcow2_check(verdict, check.value());
+    result = evaluate_qcow2_check(result, check.value());
   }
-  if (verdict.fault != ImageFault::none) return fault();
-  return SoundImage{verdict.format, size.value()};
+  if (result.fault != ImageFault::none) return fault();
+  return SoundImage{result.format, size.value()};
 }
 
 Result<SoundImage> examine_image(const block::JobContext& context, const block::DiskImage& raw,
                                  const ImageFile& file, std::optional<ImageFormat> declared) {
-  // The sandbox refuses a doubtful link, whose target no verdict may describe.
+  // The sandbox refuses a doubtful link, whose target no result may describe.
   if (const auto opened = standalone_size(context, raw); !opened) return opened.error();
-  const auto verdict = judge_file(context, file, [&](const ImageBytes& bytes) {
-    return judge_image(raw.path, declared, bytes);
+  const auto result = evaluate_file(context, file, [&](const ImageBytes& bytes) {
+    return evaluate_image(raw.path, declared, bytes);
   });
-  return verdict ? confirm_verdict(context, raw, file, verdict.value()) : verdict.error();
+  return result ? confirm_result(context, raw, file, result.value()) : result.error();
 }
 
 CheckedImage refuse_image(CheckCause cause, const Error& error, const ImageFingerprint& file = {}) {
@@ -215,15 +215,16 @@ Status check_existing_volume(const block::JobContext& context, const block::Disk
   if (!file) return file.error();
   const bool is_trusted = has_used || !block::check_not_written(volume);
   if (is_trusted && (format == ImageFormat::qcow2 || file.value().is_device())) return ok_status();
-  const auto verdict = judge_file(
-      context, file.value(), [&](const ImageBytes& bytes) { return judge_volume(format, bytes); });
-  if (!verdict) return verdict.error();
-  const ImageFault fault = verdict.value().fault;
+  const auto result = evaluate_file(context, file.value(), [&](const ImageBytes& bytes) {
+    return evaluate_volume(format, bytes);
+  });
+  if (!result) return result.error();
+  const ImageFault fault = result.value().fault;
   if (is_trusted && fault != ImageFault::qcow2_named_raw) return ok_status();
   if (format == ImageFormat::raw && fault == ImageFault::none) return ok_status();
   block::DiskImage confined = volume;
   confined.confinement = block::Confinement::read_only;
-  const auto sound = confirm_verdict(context, confined, file.value(), verdict.value());
+  const auto sound = confirm_result(context, confined, file.value(), result.value());
   return sound ? ok_status() : sound.error();
 }
 

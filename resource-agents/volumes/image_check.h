@@ -1,4 +1,4 @@
-// Examines images and existing volumes on this node, for image_verdict.h. Every call can block.
+// Examines images and existing volumes on this node, for image_rules.h. Every call can block.
 #pragma once
 
 #include <nlohmann/json.hpp>

@@ -68,7 +68,9 @@ class Cases:
 
     def traces(self):
         """Returns the files in the storage, those of `vm create`, the volumes and the VMs."""
-        return {*self.storage.iterdir(), *self.home.glob("vms/*"), *volumes(self.cluster),
+        # The marker and the heartbeat appear some time after the first VM.
+        files = [path for path in self.storage.iterdir() if not path.name.startswith(".clusterd-")]
+        return {*files, *self.home.glob("vms/*"), *volumes(self.cluster),
                 *view.vms(self.cluster, "n1")}
 
     def wait_traces(self, expected):

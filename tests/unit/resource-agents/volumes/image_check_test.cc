@@ -130,7 +130,7 @@ TEST_CASE_METHOD(Bench, "An image that changes during the copy leaves no volume"
   CHECK(copy(image) == failed);
 }
 
-TEST_CASE_METHOD(Bench, "A remembered verdict ends when the file changes") {
+TEST_CASE_METHOD(Bench, "A remembered result ends when the file changes") {
   Tools::await([&] { return ImageFile::open(qcow2).value().shows_changes(); });
   REQUIRE(inspect_source_image(context, qcow2, {}).size == content.size());
   CHECK(inspect_source_image(context, qcow2, ImageFormat::raw).size == fs::file_size(qcow2));

@@ -26,26 +26,26 @@ enum class ImageFault : std::uint8_t {
   unwritten,  // it has its full length, but lacks tables
 };
 
-struct ImageVerdict {
+struct ImageResult {
   ImageFault fault = ImageFault::none;
   ImageFormat format = ImageFormat::raw;
   std::string_view found{};  // the kind of an archive, or another format
   DiskExtent extent{};
 };
 
-// Judges an image that is to be copied. One that is declared as raw is not read.
-[[nodiscard]] ImageVerdict judge_image(std::string_view path, std::optional<ImageFormat> declared,
-                                       const ImageBytes& image);
+// Evaluates an image that is to be copied. One that is declared as raw is not read.
+[[nodiscard]] ImageResult evaluate_image(std::string_view path, std::optional<ImageFormat> declared,
+                                         const ImageBytes& image);
 
-// Judges an existing volume, which a VM will open as `format`. A raw one may have any data that is
-// not recognizably something else.
-[[nodiscard]] ImageVerdict judge_volume(ImageFormat format, const ImageBytes& image);
+// Evaluates an existing volume, which a VM will open as `format`. A raw one may have any data that
+// is not recognizably something else.
+[[nodiscard]] ImageResult evaluate_volume(ImageFormat format, const ImageBytes& image);
 
-// Completes the verdict on a qcow2 image with the JSON of `qemu-img check`.
-[[nodiscard]] ImageVerdict judge_qcow2_check(ImageVerdict verdict, const nlohmann::json& check);
+// Completes the result on a qcow2 image with the JSON of `qemu-img check`.
+[[nodiscard]] ImageResult evaluate_qcow2_check(ImageResult result, const nlohmann::json& check);
 
 // Returns the cause and the next step, for a file of `size` bytes. Returns "" without a fault.
-[[nodiscard]] std::string describe_fault(const ImageVerdict& verdict, const std::string& path,
+[[nodiscard]] std::string describe_fault(const ImageResult& result, const std::string& path,
                                          std::uint64_t size);
 
 }  // namespace clusterd::volumes

@@ -1,4 +1,4 @@
-#include "resource-agents/volumes/image_verdict.h"
+#include "resource-agents/volumes/image_rules.h"
 
 #include <fmt/core.h>
 
@@ -50,7 +50,7 @@ bool is_web_page(std::string_view start) {
 }
 
 // Returns the format that the file appears to have, or why it has neither.
-ImageVerdict recognize_file(const ImageBytes& image) {
+ImageResult recognize_file(const ImageBytes& image) {
   const std::string start = image.read(0, kSignatureBytes);
   for (const FileSignature& known : kFileSignatures) {
     if (known.offset >= start.size()) continue;
@@ -61,7 +61,7 @@ ImageVerdict recognize_file(const ImageBytes& image) {
   return {.fault = is_web_page(start) ? ImageFault::web_page : ImageFault::none};
 }
 
-ImageVerdict judge_length(ImageFormat format, const ImageBytes& image) {
+ImageResult evaluate_length(ImageFormat format, const ImageBytes& image) {
   const bool is_raw = format == ImageFormat::raw;
   const auto extent = is_raw ? raw_disk_extent(image) : qcow2_extent(image);
   if (!extent) return {is_raw ? ImageFault::not_a_disk : ImageFault::damaged, format};
@@ -69,13 +69,13 @@ ImageVerdict judge_length(ImageFormat format, const ImageBytes& image) {
   return {is_short ? ImageFault::incomplete : ImageFault::none, format, {}, *extent};
 }
 
-std::string describe_shortfall(const ImageVerdict& verdict, std::uint64_t size) {
+std::string describe_shortfall(const ImageResult& result, std::uint64_t size) {
   constexpr std::uint64_t kSector = 512;
   std::string text = fmt::format(
       "is incomplete: it has {} bytes, but its {} needs at least {}. Download or copy it again",
-      size, verdict.extent.source, verdict.extent.bytes);
+      size, result.extent.source, result.extent.bytes);
   // Unlike qemu-img, a compressing backup job of QEMU does not fill the last sector.
-  if (verdict.format == ImageFormat::qcow2 && verdict.extent.bytes - size < kSector) {
+  if (result.format == ImageFormat::qcow2 && result.extent.bytes - size < kSector) {
     text += ". Only if its checksum is right, pad it with `truncate -s %512`";
   }
   return text;
@@ -83,45 +83,44 @@ std::string describe_shortfall(const ImageVerdict& verdict, std::uint64_t size) 
 
 }  // namespace
 
-ImageVerdict judge_image(std::string_view path, std::optional<ImageFormat> declared,
-                         const ImageBytes& image) {
+ImageResult evaluate_image(std::string_view path, std::optional<ImageFormat> declared,
+                           const ImageBytes& image) {
   if (image.size == 0) return {ImageFault::empty};
   // A guest can write any header to its raw disk.
   if (declared == ImageFormat::raw) return {};
-  const ImageVerdict seen = recognize_file(image);
+  const ImageResult seen = recognize_file(image);
   if (seen.fault != ImageFault::none) return seen;
   if (declared && seen.format != ImageFormat::qcow2) return {ImageFault::not_qcow2};
   if (!declared && seen.format == ImageFormat::qcow2 && path.ends_with(".raw")) {
     return {ImageFault::qcow2_named_raw};
   }
-  return judge_length(seen.format, image);
+  return evaluate_length(seen.format, image);
 }
 
-ImageVerdict judge_volume(ImageFormat format, const ImageBytes& image) {
-  const ImageVerdict seen = recognize_file(image);
+ImageResult evaluate_volume(ImageFormat format, const ImageBytes& image) {
+  const ImageResult seen = recognize_file(image);
   // A guest may have encrypted its whole disk.
   if (seen.fault != ImageFault::none && seen.found != "LUKS") return seen;
   if (seen.format != format) {
     return {format == ImageFormat::raw ? ImageFault::qcow2_named_raw : ImageFault::not_qcow2};
   }
-  const ImageVerdict verdict = judge_length(format, image);
-  return verdict.fault == ImageFault::not_a_disk ? ImageVerdict{} : verdict;
+  const ImageResult result = evaluate_length(format, image);
+  return result.fault == ImageFault::not_a_disk ? ImageResult{} : result;
 }
 
-ImageVerdict judge_qcow2_check(ImageVerdict verdict, const nlohmann::json& check) {
+ImageResult evaluate_qcow2_check(ImageResult result, const nlohmann::json& check) {
   if (check.value("corruptions", 0) != 0 || check.value("check-errors", 1) != 0) {
-    verdict.fault = ImageFault::damaged;
-  } else if (check.value("leaks", 0) != 0 && verdict.extent.has_empty_table) {
+    result.fault = ImageFault::damaged;
+  } else if (check.value("leaks", 0) != 0 && result.extent.has_empty_table) {
     // Leaks alone are harmless, and follow any crash of QEMU.
-    verdict.fault = ImageFault::unwritten;
+    result.fault = ImageFault::unwritten;
   }
-  return verdict;
+  return result;
 }
 
-std::string describe_fault(const ImageVerdict& verdict, const std::string& path,
-                           std::uint64_t size) {
+std::string describe_fault(const ImageResult& result, const std::string& path, std::uint64_t size) {
   constexpr std::string_view kDeclareRaw = "declare `format: raw` (`vm create --format raw`)";
-  switch (verdict.fault) {
+  switch (result.fault) {
     case ImageFault::none:
       break;
     case ImageFault::empty:
@@ -130,10 +129,10 @@ std::string describe_fault(const ImageVerdict& verdict, const std::string& path,
       return path + " is an HTML or XML page, such as the error of a web server, and not a disk. " +
              "Download the image again";
     case ImageFault::archive:
-      return fmt::format("{} is an archive ({}). Unpack it first", path, verdict.found);
+      return fmt::format("{} is an archive ({}). Unpack it first", path, result.found);
     case ImageFault::other_format:
       return fmt::format("{} has the format {}. Convert it with `qemu-img convert -O qcow2`", path,
-                         verdict.found);
+                         result.found);
     case ImageFault::qcow2_named_raw:
       return fmt::format(
           "{} seems to be a qcow2 image, so its name must end in .qcow2. If it is a raw disk, {}",
@@ -146,7 +145,7 @@ std::string describe_fault(const ImageVerdict& verdict, const std::string& path,
           "If it is a raw disk, {}",
           path, kDeclareRaw);
     case ImageFault::incomplete:
-      return path + " " + describe_shortfall(verdict, size);
+      return path + " " + describe_shortfall(result, size);
     case ImageFault::damaged:
       return path + " is a damaged qcow2 image, as `qemu-img check` shows. Download or copy it " +
              "again";

@@ -1,10 +1,10 @@
-// Judges files that the real tools have written, whole and broken off.
-#include "resource-agents/volumes/image_verdict.h"
+// Evaluates files that the real tools have written, whole and broken off.
+#include "resource-agents/volumes/image_rules.h"
 
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
-namespace clusterd::volumes::image_verdict_test {
+namespace clusterd::volumes::image_rules_test {
 namespace {
 
 using Tools = test::ReplicaBench;
@@ -20,7 +20,7 @@ ImageBytes bytes_of(std::string_view content) {
 
 ImageFault fault_of(std::string_view content, std::optional<ImageFormat> declared = {},
                     const char* path = "/disk.img") {
-  return judge_image(path, declared, bytes_of(content)).fault;
+  return evaluate_image(path, declared, bytes_of(content)).fault;
 }
 
 std::string with_number(std::string content, std::size_t at, std::uint64_t number,
@@ -51,7 +51,7 @@ TEST_CASE("A qcow2 image that lacks any of its data is incomplete") {
       "-opreallocation=full", "-oextended_l2=on", "-ocluster_size=4k", "-c -ocluster_size=2M");
   INFO(options);
   const std::string image = output_of("qemu-img convert -fraw -Oqcow2 " + options + " raw out");
-  const ImageVerdict whole = judge_image("/disk.img", {}, bytes_of(image));
+  const ImageResult whole = evaluate_image("/disk.img", {}, bytes_of(image));
   CHECK(whole.fault == none);
   CHECK(whole.format == ImageFormat::qcow2);
   // The last cluster of the guest has 4608 bytes.
@@ -85,7 +85,7 @@ TEST_CASE("Impossible qcow2 headers and overlapping tables are damage") {
 
 TEST_CASE("The findings of qemu-img reject an image, except for mere leaks") {
   const auto checked = [](const nlohmann::json& findings, bool has_empty_table = false) {
-    return judge_qcow2_check({.extent = {.has_empty_table = has_empty_table}}, findings).fault;
+    return evaluate_qcow2_check({.extent = {.has_empty_table = has_empty_table}}, findings).fault;
   };
   CHECK(checked({{"check-errors", 0}}, true) == none);
   CHECK(checked({{"check-errors", 0}, {"leaks", 3}}) == none);
@@ -104,7 +104,7 @@ TEST_CASE("A raw image must be as long as its file system") {
   const std::string image = output_of(command);
   CHECK(fault_of(image) == none);
   CHECK(fault_of(image.substr(0, image.size() * 9 / 10)) == incomplete);
-  CHECK(judge_volume(ImageFormat::raw, bytes_of(image.substr(0, kMiB / 2))).fault == incomplete);
+  CHECK(evaluate_volume(ImageFormat::raw, bytes_of(image.substr(0, kMiB / 2))).fault == incomplete);
 }
 
 TEST_CASE("A raw image must be as long as its partition table") {
@@ -140,10 +140,10 @@ TEST_CASE("Archives and other formats are named") {
   }));
   INFO(command);
   const std::string file = output_of(command);
-  for (const ImageVerdict& verdict : {judge_image("/disk.raw", {}, bytes_of(file)),
-                                      judge_volume(ImageFormat::raw, bytes_of(file))}) {
-    CHECK(verdict.fault == fault);
-    CHECK(verdict.found == name);
+  for (const ImageResult& result : {evaluate_image("/disk.raw", {}, bytes_of(file)),
+                                    evaluate_volume(ImageFormat::raw, bytes_of(file))}) {
+    CHECK(result.fault == fault);
+    CHECK(result.found == name);
   }
 }
 
@@ -161,24 +161,24 @@ TEST_CASE("A disk that is declared as raw is never read") {
                             FAIL("the disk was probed");
                             return std::string();
                           }};
-  const ImageVerdict verdict = judge_image("/disk.qcow2", ImageFormat::raw, unread);
-  CHECK(verdict.fault == none);
-  CHECK(verdict.format == ImageFormat::raw);
+  const ImageResult result = evaluate_image("/disk.qcow2", ImageFormat::raw, unread);
+  CHECK(result.fault == none);
+  CHECK(result.format == ImageFormat::raw);
 }
 
 TEST_CASE("A qcow2 header contradicts the name of a raw file") {
   const std::string image = output_of("qemu-img create -fqcow2 out 1M");
   CHECK(fault_of(image, {}, "/disk.raw") == qcow2_named_raw);
   CHECK(fault_of(image, ImageFormat::qcow2, "/disk.raw") == none);
-  CHECK(judge_volume(ImageFormat::raw, bytes_of(image)).fault == qcow2_named_raw);
-  CHECK(judge_volume(ImageFormat::qcow2, bytes_of(image)).fault == none);
-  CHECK(judge_volume(ImageFormat::qcow2, bytes_of(boot_disk())).fault == not_qcow2);
+  CHECK(evaluate_volume(ImageFormat::raw, bytes_of(image)).fault == qcow2_named_raw);
+  CHECK(evaluate_volume(ImageFormat::qcow2, bytes_of(image)).fault == none);
+  CHECK(evaluate_volume(ImageFormat::qcow2, bytes_of(boot_disk())).fault == not_qcow2);
 }
 
 TEST_CASE("An existing raw volume may have any data of a guest") {
-  CHECK(judge_volume(ImageFormat::raw, bytes_of(std::string(kMiB, 'd'))).fault == none);
-  CHECK(judge_volume(ImageFormat::raw, bytes_of("LUKS\xba\xbe")).fault == none);
+  CHECK(evaluate_volume(ImageFormat::raw, bytes_of(std::string(kMiB, 'd'))).fault == none);
+  CHECK(evaluate_volume(ImageFormat::raw, bytes_of("LUKS\xba\xbe")).fault == none);
 }
 
 }  // namespace
-}  // namespace clusterd::volumes::image_verdict_test
+}  // namespace clusterd::volumes::image_rules_test
