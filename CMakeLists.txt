@@ -32,6 +32,7 @@ endforeach()
 pkg_check_modules(pugixml REQUIRED IMPORTED_TARGET pugixml)
 pkg_check_modules(xml2 REQUIRED IMPORTED_TARGET libxml-2.0)
 find_path(DTL_INCLUDE_DIR dtl/dtl.hpp REQUIRED)
+find_path(UTFCPP_INCLUDE_DIR utf8cpp/utf8.h REQUIRED)
 pkg_check_modules(xxhash REQUIRED IMPORTED_TARGET libxxhash>=0.8) # XXH3 is stable since 0.8
 pkg_check_modules(microhttpd REQUIRED IMPORTED_TARGET libmicrohttpd)
 pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
@@ -62,7 +63,7 @@ find_package(fmt 9 REQUIRED)
 
 set(edge base model notices ports) # available to every adapter, resource agent and fencing agent
 
-clusterd_layer(base clusterd/base HOT LIBS PkgConfig::xxhash PkgConfig::zstd)
+clusterd_layer(base clusterd/base HOT LIBS PkgConfig::xxhash PkgConfig::zstd ${CCTZ})
 target_link_libraries(clusterd_base PUBLIC fmt::fmt)
 clusterd_layer(model clusterd/model RECURSIVE HOT DEPENDS base)
 clusterd_layer(notices clusterd/notices DEPENDS base)
@@ -117,7 +118,7 @@ clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE EXCLUDE files/*.c
        PkgConfig::gnutls ZLIB::ZLIB nlohmann_json::nlohmann_json)
 # The probes include libvirt/guest/guest_agent.h, but link nothing from that folder.
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
-  LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
+  LIBS CURL::libcurl PkgConfig::gnutls nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
   DEPENDS ${edge} domain os os_helper agent_libvirt agent_nfs
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls

@@ -1,33 +1,12 @@
 #include "clusterd/base/text.h"
 
+#include <utf8cpp/utf8.h>
+
 #include <algorithm>
 #include <cstdint>
 
 namespace clusterd {
 namespace {
-
-// Returns the length in bytes of the first character, or 0 if it is not well-formed.
-std::size_t character(std::string_view text) {
-  const auto byte = [&](std::size_t i) {
-    return i < text.size() ? static_cast<unsigned char>(text[i]) : 0U;
-  };
-  const auto follows = [&](std::size_t i) { return (byte(i) & 0xc0U) == 0x80U; };
-  const unsigned first = byte(0);
-  if (text.empty()) return 0;
-  if (first < 0x80) return 1;
-  if (first >= 0xc2 && first <= 0xdf) return follows(1) ? 2 : 0;
-  if (first >= 0xe0 && first <= 0xef) {
-    const bool overlong = first == 0xe0 && byte(1) < 0xa0;
-    const bool surrogate = first == 0xed && byte(1) > 0x9f;
-    return follows(1) && follows(2) && !overlong && !surrogate ? 3 : 0;
-  }
-  if (first >= 0xf0 && first <= 0xf4) {
-    const bool overlong = first == 0xf0 && byte(1) < 0x90;
-    const bool too_big = first == 0xf4 && byte(1) > 0x8f;
-    return follows(1) && follows(2) && follows(3) && !overlong && !too_big ? 4 : 0;
-  }
-  return 0;
-}
 
 bool is_control(char c) {
   const auto byte = static_cast<unsigned char>(c);
@@ -35,13 +14,11 @@ bool is_control(char c) {
   return byte < 0x20 || byte == 0x7f;
 }
 
-// Takes one well-formed character. Returns true if it can control a terminal, break a line or
-// reorder the text around it. The bidirectional characters are those that have the property
-// Bidi_Control (Unicode Standard Annex 9, section 2).
-bool is_unsafe(std::string_view bytes) {
-  if (bytes.size() == 1) return is_control(bytes.front());
-  std::uint32_t code = static_cast<unsigned char>(bytes.front()) & (0x7fU >> bytes.size());
-  for (const char c : bytes.substr(1)) code = code << 6 | (static_cast<unsigned char>(c) & 0x3fU);
+// Returns true if the character can control a terminal, break a line or reorder the text around it.
+// The bidirectional characters are those that have the property Bidi_Control (Unicode Standard
+// Annex 9, section 2).
+bool is_unsafe(std::uint32_t code) {
+  if (code < 0x80) return is_control(static_cast<char>(code));
   const bool c1 = code <= 0x9f;
   const bool separator = code == 0x2028 || code == 0x2029;
   const bool bidirectional = code == 0x061c || code == 0x200e || code == 0x200f ||
@@ -53,17 +30,9 @@ bool is_unsafe(std::string_view bytes) {
 }  // namespace
 
 std::size_t utf8_prefix(std::string_view text) {
-  std::size_t good = 0;
-  while (good < text.size()) {
-    if (static_cast<unsigned char>(text[good]) < 0x80) {  // the common case
-      ++good;
-      continue;
-    }
-    const std::size_t size = character(text.substr(good));
-    if (size == 0) break;
-    good += size;
-  }
-  return good;
+  const auto is_ascii = [](char c) { return static_cast<unsigned char>(c) < 0x80; };
+  const auto rest = std::ranges::find_if_not(text, is_ascii);  // most texts have nothing else
+  return static_cast<std::size_t>(utf8::find_invalid(rest, text.end()) - text.begin());
 }
 
 bool is_utf8(std::string_view text) {
@@ -110,15 +79,19 @@ bool has_control(std::string_view text) {
 std::string sanitize_text(std::string_view text, std::size_t limit) {
   std::string clean;
   while (!text.empty()) {
-    const std::size_t size = character(text);
-    const std::size_t step = size == 0 ? 1 : size;
-    if (clean.size() + step > limit) break;
-    if (size == 0 || is_unsafe(text.substr(0, size))) {
-      clean += '?';
-    } else {
-      clean.append(text.substr(0, size));
+    const char* at = text.data();
+    const char* const invalid = at + utf8_prefix(text);
+    while (at != invalid) {
+      const char* const first = at;
+      const std::uint32_t code = utf8::unchecked::next(at);
+      const std::string_view bytes(first, at);
+      if (clean.size() + bytes.size() > limit) return clean;
+      clean += is_unsafe(code) ? std::string_view("?") : bytes;
     }
-    text.remove_prefix(step);
+    text.remove_prefix(static_cast<std::size_t>(invalid - text.data()));
+    if (text.empty() || clean.size() >= limit) break;
+    clean += '?';
+    text.remove_prefix(1);
   }
   return clean;
 }

@@ -1,5 +1,7 @@
 #include "resource-agents/probes/qga_protocol.h"
 
+#include <gnutls/gnutls.h>
+
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/text.h"
@@ -124,20 +126,13 @@ AgentReply<ExecStatus> read_status(const AgentReply<std::string>& reply) {
 }
 
 std::string decode_base64(std::string_view text) {
-  static constexpr std::string_view kDigits =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string bytes;
-  std::uint32_t bits = 0;
-  int count = 0;
-  for (const char c : text) {
-    const auto digit = kDigits.find(c);
-    if (digit == std::string_view::npos) break;
-    bits = bits << 6 | static_cast<std::uint32_t>(digit);
-    count += 6;
-    if (count < 8) continue;
-    count -= 8;
-    bytes += static_cast<char>(bits >> count & 0xffU);
-  }
+  std::string digits(text);
+  const gnutls_datum_t input{reinterpret_cast<unsigned char*>(digits.data()),
+                             static_cast<unsigned>(digits.size())};
+  gnutls_datum_t output{};
+  if (gnutls_base64_decode2(&input, &output) < 0) return {};
+  std::string bytes(reinterpret_cast<const char*>(output.data), output.size);
+  gnutls_free(output.data);
   return bytes;
 }
 

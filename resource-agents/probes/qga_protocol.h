@@ -32,7 +32,7 @@ struct ExecStatus {
 [[nodiscard]] AgentReply<std::int64_t> read_pid(const AgentReply<std::string>& reply);
 [[nodiscard]] AgentReply<ExecStatus> read_status(const AgentReply<std::string>& reply);
 
-// Decodes `text` up to the first character that is not a base64 digit.
+// Returns an empty text unless `text` is valid base64.
 [[nodiscard]] std::string decode_base64(std::string_view text);
 
 }  // namespace clusterd::probes

@@ -1,42 +1,15 @@
 #include "clusterd/adapters/metrics/families.h"
 
+#include <algorithm>
+
+#include "clusterd/base/text.h"
+
 namespace clusterd::metrics {
-namespace {
-
-constexpr std::size_t kMaxLabel = 256;
-
-// Returns the length of the first UTF-8 character, or 0 if it is malformed or an ASCII control
-// character.
-std::size_t character_length(std::string_view text) {
-  const auto at = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
-  const unsigned char lead = at(0);
-  if (lead < 0x80) return lead >= 0x20 && lead != 0x7f ? 1 : 0;
-  const std::size_t length = lead >= 0xf0 ? 4 : lead >= 0xe0 ? 3 : 2;
-  if (lead < 0xc2 || lead > 0xf4 || text.size() < length) return 0;
-  for (std::size_t i = 1; i < length; ++i) {
-    if ((at(i) & 0xc0) != 0x80) return 0;
-  }
-  // Reject overlong forms, surrogates and code points above U+10FFFF.
-  if (lead == 0xe0 && at(1) < 0xa0) return 0;
-  if (lead == 0xed && at(1) > 0x9f) return 0;
-  if (lead == 0xf0 && at(1) < 0x90) return 0;
-  if (lead == 0xf4 && at(1) > 0x8f) return 0;
-  return length;
-}
-
-}  // namespace
 
 std::string label_value(std::string_view text) {
-  std::string value;
-  while (!text.empty() && value.size() + 4 <= kMaxLabel) {
-    const std::size_t length = character_length(text);
-    if (length == 0) {
-      value += '?';
-    } else {
-      value.append(text.substr(0, length));
-    }
-    text.remove_prefix(length == 0 ? 1 : length);
-  }
+  constexpr std::size_t kMaxLabel = 256;
+  std::string value = sanitize_text(text, kMaxLabel);
+  std::ranges::replace_if(value, [](char c) { return c == '\t' || c == '\n' || c == '\r'; }, '?');
   return value;
 }
 

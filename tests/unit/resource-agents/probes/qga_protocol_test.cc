@@ -24,13 +24,13 @@ bool garbage(const std::string& text) {
 
 }  // namespace
 
-TEST_CASE("probes: base64 is decoded up to the first invalid character") {
+TEST_CASE("probes: base64 is decoded, and an invalid text gives no output") {
   CHECK(decode_base64("") == "");
   CHECK(decode_base64("Zg==") == "f");
   CHECK(decode_base64("Zm8=") == "fo");
   CHECK(decode_base64("Zm9v") == "foo");
   CHECK(decode_base64("Zm9vYmFy") == "foobar");
-  CHECK(decode_base64("Zm9v!mFy") == "foo");
+  CHECK(decode_base64("Zm9v!mFy") == "");
   CHECK(decode_base64("//79") == "\xff\xfe\xfd");
 }
 
