@@ -668,8 +668,12 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   watch_sleep();
   std::optional<LibvirtWatch> libvirt_watch;
   if (!unwritable_) {
-    libvirt_watch.emplace(loop_, driver_->controller(), adapters_->hypervisor(),
-                          [this](const std::string& line) { log(qb::LogLevel::warning, line); });
+    libvirt_watch.emplace(
+        loop_,
+        LibvirtWatch::Hooks{
+            [this]() -> const ClusterState& { return driver_->controller().state(); },
+            [this] { return adapters_->hypervisor().kill_hung_daemon(watchdog::boottime()); },
+            [this](const std::string& line) { log(qb::LogLevel::warning, line); }});
   }
   watch_pacemaker();
   watch_space();

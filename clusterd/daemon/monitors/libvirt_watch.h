@@ -1,29 +1,34 @@
 // LibvirtWatch has a hung libvirt daemon restarted, if the cluster's settings allow that.
 #pragma once
 
+#include <sys/types.h>
+
 #include <functional>
+#include <optional>
 #include <string>
 
-#include "clusterd/engine/controller.h"
+#include "clusterd/model/state.h"
 #include "clusterd/ports/loop.h"
-#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 
 namespace clusterd::node_daemon {
 
 class LibvirtWatch {
  public:
-  // All arguments stay valid for as long as the loop runs, and the loop must not run after this
-  // object is destroyed. `warn` runs on the loop's thread.
-  LibvirtWatch(Loop& loop, const Controller& controller, libvirt::LibvirtHypervisor& hypervisor,
-               std::function<void(const std::string&)> warn);
+  // All run on the loop's thread.
+  struct Hooks {
+    std::function<const ClusterState&()> state;
+    std::function<Result<std::optional<pid_t>>()> kill_if_hung;  // see DaemonKiller
+    std::function<void(const std::string&)> warn;
+  };
+
+  // The loop must not run after this object is destroyed.
+  LibvirtWatch(Loop& loop, Hooks hooks);
 
  private:
   void poll();
 
   Loop& loop_;
-  const Controller& controller_;
-  libvirt::LibvirtHypervisor& hypervisor_;
-  std::function<void(const std::string&)> warn_;
+  const Hooks hooks_;
 };
 
 }  // namespace clusterd::node_daemon

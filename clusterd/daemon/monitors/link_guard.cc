@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/daemon/monitors/link_rules.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/links.h"
 #include "clusterd/notices/render.h"
 #include "fencing/watchdog/boottime.h"
@@ -20,27 +20,6 @@ using corosync::PathGrade;
 // A large cluster has longer rounds, so that a node sends at most 125 small probes in a second.
 Duration round_length(std::size_t links) {
   return std::max(Duration(250), Duration(8) * static_cast<Duration::rep>(links));
-}
-
-std::set<LinkPath> links_to_block(const corosync::KnetLinks& links,
-                                  const corosync::LinkRemedy& remedy, NodeId self) {
-  std::set<LinkPath> blocked;
-  for (const auto& [path, endpoint] : links.endpoints) {
-    if (path.node == self) continue;
-    if (remedy.leave || remedy.replaced.contains(path) || remedy.excluded.contains(path.node)) {
-      blocked.insert(path);
-    }
-  }
-  return blocked;
-}
-
-// Anything else for which the node would be fenced counts as one VM.
-std::uint32_t count_held_vms(const ClusterState& state, const NodeBoot& host) {
-  std::size_t vms = state.nodes.at(host.node).facts.undeclared.size();
-  for (const auto& vm : state.vms.on(host.node)) {
-    if (vm.second.holders.contains(host)) ++vms;
-  }
-  return static_cast<std::uint32_t>(std::max<std::size_t>(vms, holds_vms(state, host) ? 1 : 0));
 }
 
 Notice link_problem(const corosync::PathResult& quality) {
@@ -92,40 +71,16 @@ void LinkGuard::run_round() {
   update_alarms();
 }
 
-// A node with VMs tolerates an ordinary change of the membership, unless the leases of the
-// watchdogs would not last that long (R20). Any other node still tolerates a brief disturbance,
-// because the cluster loses a vote and a part of its reserve with it.
 corosync::RingFacts LinkGuard::ring_facts() const {
-  constexpr Duration kShortTolerance{2000};
-  const ClusterState& state = controller_.state();
   const NodeIdentity& self = controller_.self();
-  corosync::RingFacts facts;
-  facts.corosync_runs = applied_.corosync_runs;
-  const auto node = state.nodes.find(self.node);
-  if (!applied_.links || node == state.nodes.end()) return facts;
-  const HostFacts& host = node->second.facts;
-  facts.connected = applied_.links->connected;
-  facts.unreachable = ring_.silent();
-  facts.members = ring_.ring();
-  facts.votes = applied_.links->votes;
-  facts.device_votes = host.votes.device_votes;
-  facts.quorum = host.votes.quorum;
-  facts.late = ring_.is_late(watchdog::boottime());
-  facts.may_leave = state.config.cluster.conditions.leave_ring && state.is_armed();
-  facts.weighs_vms = state.feature_level >= 4;
-  facts.removal = removal_;
-  facts.tolerance = kShortTolerance;
-  // A large node has thousands of VMs, so they are counted only when it can matter.
-  if (!table_.knows_of_faults() && facts.unreachable.empty() && !facts.late) return facts;
-  facts.vms = count_held_vms(state, {self.node, self.boot});
-  facts.has_only_copy = vm_storage().only_copy_on(state, self.node).has_value();
-  for (const auto& [id, member] : state.view.voters) {
-    if (member.phase == MemberPhase::unwritable) facts.unwritable.insert(id);
-  }
-  if (facts.vms != 0 && !has_armed_watchdog(state)) {
-    facts.tolerance = std::max(ring_change_, RingMonitor::kInterval);
-  }
-  return facts;
+  return ring_facts_of(controller_.state(), {self.node, self.boot},
+                       {.ring = ring_,
+                        .links = applied_.links,
+                        .now = watchdog::boottime(),
+                        .corosync_runs = applied_.corosync_runs,
+                        .knows_of_faults = table_.knows_of_faults(),
+                        .ring_change = ring_change_,
+                        .removal = removal_});
 }
 
 void LinkGuard::start_applying() {
