@@ -96,12 +96,14 @@ std::string new_image(const std::string& neighbor, const std::string& path) {
 }
 
 std::string renamed_domain(const std::string& xml, const std::string& name) {
-  bool has_name = false;
-  const std::string renamed = edited_domain(xml, [&](pugi::xml_node domain) {
-    has_name = text_of(domain.child("name")) == name;
-    domain.child("name").text() = name.c_str();
-  });
-  return has_name ? xml : renamed;
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size(), pugi::parse_default, pugi::encoding_utf8);
+  const pugi::xml_node element = document.child("domain").child("name");
+  const std::string old = text_of(element);
+  if (old.empty() || old == name) return xml;
+  const std::size_t begin = xml.find('>', static_cast<std::size_t>(element.offset_debug())) + 1;
+  const std::size_t end = xml.find("</name", begin);
+  return end == xml.npos ? xml : xml.substr(0, begin) + name + xml.substr(end);
 }
 
 std::string for_any_host(const std::string& running, const std::string& declared) {

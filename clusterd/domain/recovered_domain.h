@@ -28,6 +28,8 @@ namespace clusterd::domain {
 // Returns the image of a new qcow2 file at `path`, with the security labels of `neighbor`'s domain.
 [[nodiscard]] std::string new_image(const std::string& neighbor, const std::string& path);
 
+// Returns `xml` with another <name>, and all other bytes unchanged. XML without a name stays as it
+// is. Precondition: is_name(name).
 [[nodiscard]] std::string renamed_domain(const std::string& xml, const std::string& name);
 
 // Returns the result of running_domain() with the CPU model and the machine type as `declared`

@@ -132,10 +132,11 @@ Digest element_digest(xml_node element) {
   struct Walker : pugi::xml_tree_walker {
     bool begin(xml_node& node) override { return for_each(node); }
     bool for_each(xml_node& node) override {
-      text += fmt::format("<{} {} {}", depth(), node.name(), trimmed(node.value()));
+      text.append("<").append(std::to_string(depth())).append(" ").append(node.name());
+      text.append(" ").append(trimmed(node.value()));
       std::map<std::string_view, std::string_view> sorted;
       for (const auto& attribute : node.attributes()) sorted[attribute.name()] = attribute.value();
-      for (const auto& [name, value] : sorted) text += fmt::format(" {}={}", name, value);
+      for (const auto& [key, word] : sorted) text.append(" ").append(key).append("=").append(word);
       return true;
     }
     std::string text;
@@ -386,6 +387,8 @@ void make_declarable(xml_node live, const xml_node& declared) {
   for (const auto& alias : live.select_nodes("devices/*/alias[not(starts-with(@name, 'ua-'))]")) {
     alias.parent().remove_child(alias.node());
   }
+  // A renamed VM runs under its former name.
+  live.child("name").text() = declared.child_value("name");
   for (const char* name : {"metadata", "seclabel", "resource", "on_crash"}) {
     replace_children(live, declared, name);
   }

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/admin/commands/rename_vms.h"
 #include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/offers/offers.h"
@@ -25,6 +26,7 @@
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/fence_target.h"
+#include "clusterd/engine/vm/volumes/missing_records.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/admin.h"
@@ -84,6 +86,7 @@ void apply_declaration(ClusterState& state, const std::string& name,
     vm.eligible_since = state.time;
     vm.restraints.parked = state.shut_down.has_value();
     add_initial_holders(state, id, vm);
+    adopt_domain_name(state, id, vm);
     for (const auto& [node_id, node] : state.nodes) {
       // A dead node that had the domain may start it at boot (libvirt autostart).
       if (may_run_unreported_vms(state, node_id) || had_undeclared(node, id)) {
@@ -185,6 +188,7 @@ void reset_changed_devices(ClusterState& state, const Configuration& next) {
 }
 
 void install_configuration(ClusterState& state, Configuration config) {
+  record_volumes_before(state, config);
   reset_changed_devices(state, config);
   if (config.cluster.drill_every != state.config.cluster.drill_every) {
     state.drill.scheduled_since = date_of(state, state.time);
@@ -252,6 +256,7 @@ std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& bod
   const Notice changes = summarize_changes(state.config, validated.next);
   // An offer that is repeated must not make other offers due again.
   if (changes == notice::config_unchanged) return std::nullopt;
+  rename_vms(state, renames_in(state, validated.next.vms));
   for (const std::string& name : change.force_vms) {
     discard_changes(state, name, validated.next.vms.at(name).domain);
   }
@@ -354,6 +359,7 @@ void delete_withdrawn_plans(ClusterState& state) {
 
 ClusterState with_configuration(ClusterState state, const Configuration& config,
                                 const std::set<std::string>& forced) {
+  rename_vms(state, renames_in(state, config.vms));
   std::vector<VmId> added;
   for_each_difference(state.config.vms, config.vms, [&](const std::string&, auto*, auto* now) {
     if (now != nullptr && !state.vms.contains(now->domain.uuid)) added.push_back(now->domain.uuid);
@@ -384,6 +390,7 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {
   }
   if (auto rejection = check_decision(state, body.decision)) return rejection;
   const Notice changes = summarize_changes(state.config, validated.next);
+  rename_vms(state, renames_in(state, validated.next.vms));
   probe_changed_resources(state, validated.next);
   record_additions(state, validated.next, body.by + " on " + node_name(state, entry.sender));
   for (const std::string& name : body.force_vms) {

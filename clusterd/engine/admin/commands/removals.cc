@@ -4,16 +4,20 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/admin/commands/rename_vms.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/node_names.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/removals.h"
+#include "clusterd/notices/volumes.h"
 
 namespace clusterd {
 namespace {
@@ -400,10 +404,31 @@ class RemovalFinder {
   std::vector<FoundRemoval> found_;
 };
 
-// Returns the stored configuration with the names that the nodes have in `next`.
+// Returns the stored configuration with the names that the nodes and the VMs have in `next`.
 Configuration with_names_of(const ClusterState& state, const Configuration& next) {
   const auto renamed = renamed_nodes(state, next.nodes);
-  return renamed.empty() ? state.config : with_new_names(state.config, renamed);
+  return with_renamed_vms(renamed.empty() ? state.config : with_new_names(state.config, renamed),
+                          renames_in(state, next.vms));
+}
+
+// V15. These have a name of their own, because `delete` confirms that of its VM without asking.
+std::vector<Removal> ended_snapshots(const ClusterState& state, const Configuration& next,
+                                     const std::set<std::string>& forced) {
+  std::vector<Removal> removals;
+  if (state.backups.snapshots.empty()) return removals;
+  std::map<VmId, const VmDeclarations::value_type*> declared;
+  for (const auto& vm : next.vms) declared[vm.second.domain.uuid] = &vm;
+  for (const auto& [id, snapshots] : state.backups.snapshots) {
+    const VmState& vm = state.vms.at(id);
+    if (vm.tombstone) continue;
+    const auto* after = declared[id];
+    const std::string& name = after != nullptr ? after->first : vm.name;
+    const auto ended = snapshots_ended_by(state, id, after != nullptr ? &after->second : nullptr,
+                                          forced.contains(name));
+    if (ended.empty()) continue;
+    removals.push_back({"vms." + name + ".snapshots", notice::removal_snapshots(name, ended)});
+  }
+  return removals;
 }
 
 // Returns the latest change that has added `subject` or an object that contains it, or nullptr.
@@ -432,12 +457,16 @@ std::vector<Removal> find_removals(const ClusterState& state, const Configuratio
     }
     removals.push_back(std::move(removal));
   }
+  for (Removal& removal : ended_snapshots(state, next, forced)) {
+    removals.push_back(std::move(removal));
+  }
   return removals;
 }
 
 std::vector<Removal> find_removals(const Configuration& before, const Configuration& after) {
   std::vector<Removal> removals;
-  for (FoundRemoval& found : RemovalFinder(before, after, nullptr).find()) {
+  const Configuration renamed = with_renamed_vms(before, renamed_vms(before.vms, after.vms));
+  for (FoundRemoval& found : RemovalFinder(renamed, after, nullptr).find()) {
     removals.push_back(std::move(found.removal));
   }
   return removals;
@@ -448,11 +477,16 @@ std::vector<Finding> check_removals(const ClusterState& state, const Configurati
   if (!change.confirmed_removals) return {};
   const Configuration before = with_names_of(state, next);
   std::vector<Finding> findings;
-  for (const auto& [subject, removal] :
-       RemovalFinder(before, next, &state, change.force_vms).find()) {
-    if (change.confirmed_removals->contains(removal.name)) continue;
+  const auto check = [&](const Removal& removal) {
+    if (change.confirmed_removals->contains(removal.name)) return;
     findings.push_back({removal.name, notice::removal_unconfirmed(removal.what)});
+  };
+  for (const FoundRemoval& found : RemovalFinder(before, next, &state, change.force_vms).find()) {
+    check(found.removal);
   }
+  // At a lower level, only clusterctl requires these confirmations.
+  if (state.feature_level < kVolumeSurveyLevel) return findings;
+  for (const Removal& removal : ended_snapshots(state, next, change.force_vms)) check(removal);
   return findings;
 }
 

@@ -7,6 +7,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
@@ -31,6 +32,15 @@
 
 namespace clusterd {
 namespace {
+
+// Returns the lowest feature level whose daemons take the command for valid.
+std::uint32_t level_of_command(const Body& body) {
+  const auto* vm = std::get_if<VmCommandEntry>(&body);
+  if (vm != nullptr && vm->kind == VmCommandKind::reset_health) return kGuestRecordLevel;
+  const auto* job = std::get_if<VolumeCommandEntry>(&body);
+  if (job != nullptr && !is_name(job->order.volume.name)) return kVolumeSurveyLevel;
+  return level_of(body);
+}
 
 // A decision may take a few tenths of a second, and a daemon that acknowledges log entries too late
 // must exit and rejoin (R13).
@@ -617,10 +627,7 @@ void RequestTracker::reconcile(StepContext& context) {
       if (const auto reply = poll(context, command, *accepted)) finish(context, id, *reply);
     } else if (context.may_act()) {
       auto& proposing = std::get<Proposing>(command.phase);
-      const auto* vm = std::get_if<VmCommandEntry>(&command.body);
-      const bool resets = vm != nullptr && vm->kind == VmCommandKind::reset_health;
-      const std::uint32_t level = resets ? kGuestRecordLevel : level_of(command.body);
-      if (auto blocker = upgrade_blocker(context.state(), level)) {
+      if (auto blocker = upgrade_blocker(context.state(), level_of_command(command.body))) {
         finish(context, id, {ReplyCode::rejected, {std::move(*blocker)}});
       } else if (id < first_waiting || proposing.sent || is_urgent(command.body)) {
         if (holds_back(context, command)) continue;

@@ -281,6 +281,10 @@ std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& d
   constexpr std::size_t kNfsAllowance = 2 * kMaxNfsText + 96;
   size += (nodes * kMaxNfsMounts + kMaxNfsReleases + kMaxNfsReplies) * kNfsAllowance;
   size += config.vms.size() * 48;
+  if (!config.storage.empty()) size += kVolumeSurveysLimit + nodes * (kVolumeDetailLimit + 64);
+  // LiveChanges::domain_name, and ClusterState::former_names.
+  constexpr std::size_t kFormerNameAllowance = 68;
+  size += (config.vms.size() + 2 * kFormerNamesLimit) * kFormerNameAllowance;
   if (config.repositories.empty()) return size;
   return size + (config.vms.size() + kQueuedJobLimit + kEndedTaskLimit) * kBackupAllowance;
 }

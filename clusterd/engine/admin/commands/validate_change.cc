@@ -6,7 +6,9 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/commands/removals.h"
+#include "clusterd/engine/admin/commands/rename_vms.h"
 #include "clusterd/engine/admin/commands/state_size.h"
+#include "clusterd/engine/admin/commands/usable_paths.h"
 #include "clusterd/engine/cluster/heartbeats/missing_heartbeats.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/offers/offers.h"
@@ -215,10 +217,9 @@ std::vector<Finding> check_disks(const ClusterState& state, const Configuration&
   return findings;
 }
 
-}  // namespace
-
-ValidatedChange validate_change(const ClusterState& state, const ChangeConfiguration& change,
-                                Purpose purpose) {
+// Precondition: the change renames no VM.
+ValidatedChange validate_same_names(const ClusterState& state, const ChangeConfiguration& change,
+                                    Purpose purpose) {
   const auto renamed = renamed_nodes(state, change.upsert.nodes);
   Configuration merged = renamed.empty()
                              ? merge(state.config, change.upsert)
@@ -251,11 +252,43 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_fault_tolerance(state, result.next));
   append(check_volumes(state, change, result.next));
   if (purpose == Purpose::apply) append(check_new_heartbeats(state, change, result.next));
+  if (purpose == Purpose::apply) append(check_new_paths(state, change));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);
   append(check_state_limits(state, result.next));
   if (first_error(result.findings) == nullptr) append(check_removals(state, result.next, change));
+  return result;
+}
+
+// Many checks compare a VM with the stored one of the same name, and a rename must not evade them.
+ValidatedChange validate_renamed(ClusterState state, ChangeConfiguration change,
+                                 const VmRenames& renames, Purpose purpose) {
+  rename_vms(state, renames);
+  for (const auto& [from, to] : renames) {
+    if (change.deletions.erase({ConfigSection::vms, from}) != 0) change.upsert.vms.erase(from);
+  }
+  return validate_same_names(state, change, purpose);
+}
+
+VmRenames renames_of(const ClusterState& state, const ChangeConfiguration& change) {
+  VmDeclarations next = state.config.vms;
+  next.overlay(change.upsert.vms);
+  for (const ObjectName& object : change.deletions) {
+    if (object.section == ConfigSection::vms) next.erase(object.name);
+  }
+  return renames_in(state, next);
+}
+
+}  // namespace
+
+ValidatedChange validate_change(const ClusterState& state, const ChangeConfiguration& change,
+                                Purpose purpose) {
+  const VmRenames renames = renames_of(state, change);
+  ValidatedChange result = renames.empty() ? validate_same_names(state, change, purpose)
+                                           : validate_renamed(state, change, renames, purpose);
+  const auto blockers = check_vm_names(state, renames, change.upsert.vms, purpose);
+  result.findings.insert(result.findings.begin(), blockers.begin(), blockers.end());
   return result;
 }
 

@@ -1,6 +1,7 @@
 #include "clusterd/engine/placement/secondaries/pair_executor.h"
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/kernel/vm_names.h"
 #include "clusterd/notices/fault_tolerance.h"
 
 namespace clusterd {
@@ -81,8 +82,8 @@ void PairExecutor::reconcile_secondary(StepContext& context, const VmId& id, con
   if (!is_final(context, secondary.id) || context.stopping()) return;
   exchange = {secondary.id};
   const ReplicableRun& run = *vm.fault_tolerance->run;
-  context.emit(StartSecondary{secondary.id, id, vm.name, vm.generation, run.xml.text(), run.disk,
-                              vm.definition.machine, run.reports_panics,
+  context.emit(StartSecondary{secondary.id, id, domain_name_of(vm), vm.generation, run.xml.text(),
+                              run.disk, vm.definition.machine, run.reports_panics,
                               start_timeout(context.state(), vm)});
 }
 
@@ -105,7 +106,7 @@ void PairExecutor::connect(StepContext& context, const VmId& id, const VmState& 
                            Primary& local) {
   const ClusterState& state = context.state();
   const Secondary& secondary = *secondary_of(vm);
-  ControlPrimary request{id, secondary.id, PrimaryAction::watch, vm.name};
+  ControlPrimary request{id, secondary.id, PrimaryAction::watch, domain_name_of(vm)};
   if (secondary.phase == SecondaryPhase::synchronizing) {
     if (!is_final(context, secondary.id) || context.stopping()) return;
     // A repetition would disconnect a secondary that may be about to count as synchronized (R4).
@@ -124,7 +125,7 @@ void PairExecutor::disconnect(StepContext& context, const VmId& id, const VmStat
   if (!voided || !is_final(context, *voided)) return;
   if (context.now() < local.retry_at) return context.wake_at(local.retry_at);
   local = {PairLink::disconnecting, {*voided}};
-  context.emit(ControlPrimary{id, *voided, PrimaryAction::disconnect, vm.name});
+  context.emit(ControlPrimary{id, *voided, PrimaryAction::disconnect, domain_name_of(vm)});
 }
 
 void PairExecutor::report(StepContext& context, const Secondary& secondary, Exchange& exchange) {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/vm_names.h"
 #include "clusterd/engine/vm/firmware/records.h"
 
 namespace clusterd {
@@ -198,8 +199,8 @@ void FirmwareTracker::capture(StepContext& context, const Key& key, Followed& fo
   followed.query = context.next_query_id();
   followed.was_limited = std::exchange(followed.limited, false);
   followed.paid_until = std::max(followed.paid_until, context.now()) + kFirmwareInterval;
-  CaptureFirmware request{key.vm, *followed.query, !followed.flushed, followed.paths, vm.name,
-                          {},     key.set};
+  CaptureFirmware request{
+      key.vm, *followed.query, !followed.flushed, followed.paths, domain_name_of(vm), {}, key.set};
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (key.set == FileSet::snapshots) {
     request.logged = vm.disks.snapshots.files;

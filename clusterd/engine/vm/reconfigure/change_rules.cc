@@ -16,6 +16,7 @@
 #include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/renames.h"
 
 namespace clusterd {
 namespace {
@@ -230,7 +231,9 @@ std::vector<DefinitionReport::Pending> report_pending_changes(const ClusterState
       if (change.to) report.declared = change.to->source;
       if (change.from) report.running = change.from->source;
     }
-    const Notice what = describe_change(key, change);
+    const Notice what = key == kDomainKey && !vm.live.domain_name.empty()
+                            ? notice::change_domain_name(vm.live.domain_name, vm.name)
+                            : describe_change(key, change);
     const auto restart = rules.restart_reason(key, change);
     report.needs_restart = restart.has_value();
     if (restart) {
