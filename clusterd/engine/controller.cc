@@ -24,7 +24,8 @@ bool concerns_domains(const Event& event) {
          !std::holds_alternative<RepositoryChecked>(event) &&
          !std::holds_alternative<MirrorObserved>(event) &&
          !std::holds_alternative<VolumeJobProgressed>(event) &&
-         !std::holds_alternative<PoolChecked>(event) &&
+         !std::holds_alternative<PoolChecked>(event) && !std::holds_alternative<Inspected>(event) &&
+         !std::holds_alternative<VolumesSurveyed>(event) &&
          !std::holds_alternative<SatellitesProbed>(event) &&
          !std::holds_alternative<SatellitesConnected>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
@@ -160,6 +161,9 @@ class Controller::Impl final : public StepContext, public Components {
 
     repositories.reconcile(*this);
     pools.reconcile(*this);
+    respondent.reconcile(*this);
+    inquirer.reconcile(*this);
+    surveyor.reconcile(*this);
     load.reconcile(*this);
     coordinator.plan(*this, load);
     Coordinator::advance_time(*this, replica.time_advanced_at());
@@ -223,6 +227,8 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const VolumeJobProgressed& event) { volumes.on(event); }
   void on(const VolumeJobEnded& event) { volumes.on(event); }
   void on(const PoolChecked& event) { pools.on(event); }
+  void on(const Inspected& event) { respondent.on(*this, event); }
+  void on(const VolumesSurveyed& event) { surveyor.on(event); }
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
   void on(const DisksRead& event) { backups.on(*this, event); }
   void on(const GuestThawed& event) { backups.on(*this, event); }
@@ -254,6 +260,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const ResourcesChecked& event) {
     readiness.on(*this, event);
     conditions.on(event);
+    respondent.on(event);
   }
   void on(const FaultsObserved& event) { conditions.on(event); }
   void on(const GuestChecked& event) {
@@ -289,9 +296,15 @@ class Controller::Impl final : public StepContext, public Components {
     if (auto blocker = satellites.request_blocker(state(), event.request)) {
       return emit(Reply{event.client, {ReplyCode::rejected, {std::move(*blocker)}}});
     }
+    if (const auto* questions = std::get_if<AskNodes>(&event.request)) {
+      return inquirer.on(*this, event.client, *questions);
+    }
     requests.on(*this, event, views.hellos(), replication.observed());
   }
-  void on(const ClientGone& event) { requests.on(*this, event); }
+  void on(const ClientGone& event) {
+    requests.on(*this, event);
+    inquirer.on(event);
+  }
   void on(const FenceTestEnded& event) { requests.on(*this, event); }
   void on(const StopRequested& event) { shutdown.on(*this, event); }
 
@@ -350,6 +363,8 @@ class Controller::Impl final : public StepContext, public Components {
       if (migrations.on(*this, sender, *progress)) requests.on(*this, sender, *progress);
     } else if (const auto* shared = std::get_if<ShareReplication>(&body)) {
       replication.on(*this, *shared);
+    } else if (const auto* answers = std::get_if<ShareAnswers>(&body)) {
+      inquirer.on(*this, sender, *answers);
     } else if (std::holds_alternative<InstallView>(body)) {
       on_install_view({event.sender.node, std::move(event.message), event.digest});
     } else if (is_log_entry(body)) {
@@ -462,6 +477,9 @@ class Controller::Impl final : public StepContext, public Components {
     digests.on_applied(*this);
     readiness.on_applied(*this, entry.author(), body, changed);
     firmware.on_applied(changed);
+    if (const auto* put = std::get_if<PutQuestions>(&body); put != nullptr && !applied.rejection) {
+      respondent.on_applied(*this, entry.message.incarnation, *put);
+    }
     coordinator.on_applied(body);
     if (const auto* tick = std::get_if<Tick>(&body)) fences.on_applied(*this, *tick);
     if (properties_of(body).only_vm) {

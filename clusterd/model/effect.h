@@ -49,7 +49,7 @@ struct EffectTypes {
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
       CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary,
-      SaveDiagnostics, WatchNfsClient, ReleaseNfsOwner, TakeCensus>;
+      SaveDiagnostics, WatchNfsClient, ReleaseNfsOwner, TakeCensus, Inspect, SurveyVolumes>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

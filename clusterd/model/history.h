@@ -90,6 +90,17 @@ struct HistoryEvent {
   friend bool operator==(const HistoryEvent&, const HistoryEvent&) = default;
 };
 
+// A name that a VM has given up. The archive of the history has its earlier events under it.
+struct FormerName {
+  VmId vm;
+  std::string name;
+  std::uint64_t until = 0;  // the sequence number of the first event under the next name
+
+  CLUSTERD_FIELDS(s.vm, s.name, s.until);
+  friend bool operator==(const FormerName&, const FormerName&) = default;
+};
+inline constexpr std::size_t kFormerNamesLimit = 1000;
+
 // The recovery of one VM in a failover. A field is nullopt until its phase is reached.
 struct VmRecovery {
   NodeBoot from;

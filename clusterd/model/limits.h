@@ -17,6 +17,9 @@ inline constexpr std::size_t kDomainXml = 256 * 1024;
 inline constexpr std::size_t kSnapshot = 192 * 1024 * 1024;
 // The encoded size of a configuration, which is sent to and from clusterctl in one piece.
 inline constexpr std::size_t kDeclarations = 96 * 1024 * 1024;
+// The encoded size of the declarations in one request. kDeclarations does not count the members
+// that a VM has gained since feature level 2, so a whole configuration can exceed it.
+inline constexpr std::size_t kRequest = kDeclarations + 16 * 1024 * 1024;
 inline constexpr std::size_t kMessage = 200 * 1024 * 1024;
 inline constexpr std::size_t kNodes = 256;
 inline constexpr std::size_t kElements = 100000;            // of any container

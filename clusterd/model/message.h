@@ -12,6 +12,7 @@
 #include "clusterd/base/large_variant.h"
 #include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
+#include "clusterd/model/api/inquiry.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/cluster/census.h"
 #include "clusterd/model/cluster/condition.h"
@@ -65,7 +66,8 @@ struct BodyTypes {
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
       AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
-      ReportPair, ReportGuest, ReportNfsClient, NfsOwnerReleased, ReportCensus>;
+      ReportPair, ReportGuest, ReportNfsClient, NfsOwnerReleased, ReportCensus, PutQuestions,
+      ShareAnswers, VolumesSurveyed>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -149,6 +149,7 @@ struct ClusterState {
   SatelliteTable satellites;
   NfsState nfs;
   std::map<std::string, BlockStorage> block_storages;  // by the name of the storage (R38)
+  std::vector<FormerName> former_names;                // the newest kFormerNamesLimit, oldest first
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -163,9 +164,10 @@ struct ClusterState {
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
-                  s.acknowledgements, s.drill, s.satellites, s.nfs, s.block_storages);
+                  s.acknowledgements, s.drill, s.satellites, s.nfs, s.block_storages,
+                  s.former_names);
   static constexpr std::size_t known_at(std::uint32_t level) {
-    return level < 3 ? 32 : level < 4 ? 33 : 35;
+    return level < 3 ? 32 : level < 4 ? 33 : 36;
   }
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };

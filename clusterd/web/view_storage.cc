@@ -46,9 +46,15 @@ Json storage_view(const Json& storage) {
   std::map<std::string, std::size_t> counts;
   Json unused = Json::array();
   std::size_t omitted = 0;
+  std::size_t unchecked = 0;
+  std::string doubt;
   for (const Json& volume : storage.at("volumes")) {
     ++counts[text_at(volume, "storage")];
     if (!volume.at("used_by").is_null()) continue;
+    if (!volume.at("reason").is_null()) {
+      if (unchecked++ == 0) doubt = text_at(volume.at("reason"), "message");
+      continue;
+    }
     if (unused.size() == kMaxUnusedVolumes) {
       ++omitted;
       continue;
@@ -60,10 +66,13 @@ Json storage_view(const Json& storage) {
   for (const Json& pool : storage.at("storage")) {
     pools.push_back(pool_view(pool, counts[text_at(pool, "name")], storage.at("synced")));
   }
-  return {{"pools", pools},
-          {"has_unused", !unused.empty()},
-          {"unused", unused},
-          {"omitted", omitted == 0 ? "" : count_text(omitted, "more is", "more are")}};
+  return {
+      {"pools", pools},
+      {"has_unused", !unused.empty() || unchecked != 0},
+      {"not_checked", unchecked == 0 ? "" : count_text(unchecked, "volume has", "volumes have")},
+      {"doubt", doubt},
+      {"unused", unused},
+      {"omitted", omitted == 0 ? "" : count_text(omitted, "more is", "more are")}};
 }
 
 }  // namespace clusterd::web

@@ -10,6 +10,7 @@
 #include <filesystem>
 
 #include "clusterd/model/task.h"
+#include "clusterd/model/vm/stale_files.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 #include "resource-agents/block/image/overlay.h"
@@ -23,7 +24,7 @@ namespace fs = std::filesystem;
 constexpr std::uint64_t kSpareSpace = 256 << 20;
 
 std::string copy_prefix(VmId vm) {
-  return ".clusterd-secondary-" + vm.str() + "-";
+  return std::string(kSecondaryFilePrefix) + vm.str() + "-";
 }
 
 // QEMU has the image open, so qemu-img might read a table that is being changed. The size is the

@@ -29,6 +29,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/free_space.h"
+#include "clusterd/os/image_header.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/storage_user.h"
 #include "clusterd/os/trusted_path.h"
@@ -263,54 +264,23 @@ ResourceResult check_access(const PathRequest& request, std::string& real, struc
   return {CheckCause::no_access, fmt::format("user {} lacks the permission", user->uid)};
 }
 
-// Opens only a regular file or a block device. The writer of an image chooses the path of its
-// backing file, and opening a character device can have effects, such as starting a watchdog.
-Descriptor open_image(const std::string& path) {
-  const Descriptor located(::open(path.c_str(), O_PATH | O_CLOEXEC));
-  struct stat status {};
-  if (!located || ::fstat(located.get(), &status) != 0) return {};
-  if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
-    errno = EINVAL;
-    return {};
-  }
-  const std::string self = fmt::format("/proc/self/fd/{}", located.get());
-  return Descriptor(::open(self.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-}
-
 // Returns the backing file that a qcow2 header names, or nullopt if there is none or it is not a
-// local path. Running qemu-img for each disk would cost more than all other checks together.
-// Sets `error` if the header cannot be read. Source: QEMU, docs/interop/qcow2.txt.
+// local path. Sets `error` if the header cannot be read.
 std::optional<PathRequest> backing_file(const PathRequest& image, int& error) {
-  constexpr std::uint64_t kMagic = 0x514649fb;
-  constexpr std::uint64_t kFormatExtension = 0xe2792aca;
   Descriptor file;
   call_as_either(image.user, [&] {
     file = open_image(image.path);
     return static_cast<bool>(file);
   });
-  std::string header(4096, '\0');
-  if (!file || ::pread(file.get(), header.data(), header.size(), 0) < 0) {
+  const auto header = file ? read_image_header(file) : std::nullopt;
+  if (!header) {
     if (errno != EINVAL) error = errno;  // EINVAL: it is not an image, so it has no header
     return std::nullopt;
   }
-  const auto number = [&](std::uint64_t at, std::size_t bytes) {
-    std::uint64_t value = 0;
-    for (const char byte : header.substr(at, bytes)) {
-      value = value << 8 | static_cast<unsigned char>(byte);
-    }
-    return value;
-  };
-  const std::uint64_t name_at = number(8, 8);
-  if (number(0, 4) != kMagic || name_at == 0 || name_at >= header.size()) return std::nullopt;
-  const std::string name = header.substr(name_at, number(16, 4));
-  if (name.empty() || name.find(':') < name.find('/')) return std::nullopt;  // json:, nbd:
-  PathRequest backing{(fs::path(image.path).parent_path() / name).string(), false, false,
+  if (!is_path_in_header(header->backing)) return std::nullopt;
+  PathRequest backing{(fs::path(image.path).parent_path() / header->backing).string(), false, false,
                       image.user};
-  std::uint64_t at = number(4, 4) == 2 ? 72 : number(100, 4);
-  for (; at + 8 <= name_at && number(at, 4) != 0; at += 8 + (number(at + 4, 4) + 7) / 8 * 8) {
-    if (number(at, 4) != kFormatExtension) continue;
-    backing.qcow2 = header.substr(at + 8, number(at + 4, 4)) == "qcow2";
-  }
+  backing.qcow2 = header->backing_format == "qcow2";
   return backing;
 }
 

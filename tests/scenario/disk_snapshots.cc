@@ -1,6 +1,7 @@
 // The commands and conditions for the snapshots that the cluster takes.
 #include <algorithm>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "tests/scenario/player.h"
 #include "tests/sim/snapshot_workload.h"
@@ -25,6 +26,7 @@ void Player::add_disk_snapshots() {
       return send(sim::volume_clone(vm, *snapshot, word(w, 5), word(w, 6)));
     }
     auto command = sim::snapshot_command(cluster(), value_of<SnapshotAction>(w[2]), vm, name);
+    command.vm = vm_name(at.state(), vm);  // it may have been renamed
     command.keep_firmware = has("--keep-firmware");
     send(command);
   };

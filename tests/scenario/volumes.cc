@@ -39,6 +39,14 @@ void Player::add_volumes() {
     command.wait = !has("--no-wait");
     reply_ = cluster().request(at.id(), command);
   };
+  // volume-base top base|none
+  commands_["volume-base"] = [this](const Words& w) {
+    cluster().env().volumes->all[word(w, 1)].base = word(w, 2) == "none" ? "" : w[2];
+  };
+  // volume-local-overlay base n3
+  commands_["volume-local-overlay"] = [this](const Words& w) {
+    cluster().env().volumes->local_overlays[word(w, 1)] = node(word(w, 2)).id();
+  };
   commands_["volume-time"] = [this](const Words& w) {
     cluster().env().volumes->job_time = span(word(w, 1));
   };
@@ -51,7 +59,8 @@ void Player::add_volumes() {
   };
 }
 
-// volume data absent|partial|complete|recorded | volume data on n1|none | volume data created 1
+// volume data absent|partial|complete|recorded|unused | volume data on n1|none |
+// volume data created 1
 std::string Player::check_volume(const Words& condition) const {
   sim::SimVolumeWorld& world = *cluster().env().volumes;
   const std::string& name = word(condition, 1);
@@ -61,6 +70,13 @@ std::string Player::check_volume(const Words& condition) const {
     if (newest() == nullptr) return "no daemon responds";
     const VolumeName full_name{sim::kVolumeStorage, name};
     return newest()->volumes.records.contains(full_name) ? "" : "it has no record";
+  }
+  if (what == "unused") {
+    if (newest() == nullptr) return "no daemon responds";
+    for (const VolumeReport& one : report_storage(*newest()).volumes) {
+      if (one.name.name == name) return one.reason ? "it is needed or unchecked" : "";
+    }
+    return "it is not listed";
   }
   if (what == "created") {
     if (volume.creations == number(word(condition, 3))) return "";
@@ -76,7 +92,8 @@ std::string Player::check_volume(const Words& condition) const {
     return hosts == word(condition, 3) ? "" : "its attempt runs on " + hosts;
   }
   if (what != "absent" && what != "partial" && what != "complete") {
-    throw Failure("expected absent, partial, complete, recorded, created or on, not '{}'", what);
+    throw Failure("expected absent, partial, complete, recorded, unused, created or on, not '{}'",
+                  what);
   }
   const std::string found = volume.partial ? "partial" : volume.content ? "complete" : "absent";
   return found == what ? "" : "it is " + found;

@@ -88,7 +88,7 @@ void watch_lost_point(SimCluster& cluster, const std::string& repository, VmId v
     const ClusterState& state = best->state();
     if (is_away(state, vm)) return;
     const BackupReport report = report_backups(state, true, best->cluster_time());
-    const auto reported = std::ranges::find(report.vms, name_of(vm), &VmBackupReport::name);
+    const auto reported = std::ranges::find(report.vms, vm_name(state, vm), &VmBackupReport::name);
     if (reported == report.vms.end() || !state.backups.vms.contains(vm)) return;
     const bool is_copy = reported->copy_to == repository;
     const VmBackups& record = state.backups.vms.at(vm);

@@ -118,6 +118,7 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   check_firmware(host, request.vm);
   check_disks_current(host, request);
   check_recovered_disks(host, request);
+  check_domain_name(host, request);
   check_ready_snapshots(host.id);
   started_.insert(request.vm);
 }

@@ -167,6 +167,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_resources(const SimHost& host, VmId vm);
   void check_firmware(const SimHost& host, VmId vm);  // R32, in firmware.cc
   void check_disks_current(const SimHost& host, const DispatchStart& request);
+  // V17. Defined in rename_workload.cc.
+  void check_domain_name(const SimHost& host, const DispatchStart& request);
   void check_disks_of_point(const SimJob& job);
   void check_displacement(const RunBackupJob& prune, VmId vm, const std::string& point);
   void check_job_limits(const SimHost& host, const RunBackupJob& request,
@@ -211,6 +213,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   // A job's id is the entry that has queued it. In another partition, a fence may have had that id.
   std::set<std::pair<NodeBoot, OpId>> begun_jobs_;
   std::set<VmId> started_;                        // VMs that have ever been started
+  std::map<OpId, std::string> domain_names_;      // by the start
   std::set<OpId> may_overcommit_;                 // the starts that may use degraded mode
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
   std::multiset<std::pair<VmId, NodeId>> evacuations_;

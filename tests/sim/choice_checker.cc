@@ -157,6 +157,28 @@ Violation wrong_choice(const std::string& role, const std::string& subject, Node
                              subject, name_of(chosen), name_of(sound))};
 }
 
+// A node that has tried, or that reports a problem with the storage, is no alternative.
+std::optional<Violation> check_volume_job(const ClusterState& state, const StartVolumeJob& start) {
+  const VolumeJob& job = state.volumes.jobs.at(start.job);
+  const VolumeName& volume = job.order.volume;
+  const NodeId chosen = start.on.node;
+  const bool fills = job.order.action == VolumeAction::create && !job.cancelled &&
+                     !job.has_existed && job.order.size != 0;
+  if (fills && policy_on(state, chosen, nullptr, false) >= ConditionPolicy::evacuate) {
+    return Violation{"R36", "the evacuated " + name_of(chosen) + " is to write " + volume.str()};
+  }
+  if (policy_on(state, chosen, nullptr) < ConditionPolicy::avoid) return std::nullopt;
+  for (const auto& [node, results] : state.volumes.access) {
+    const auto survey = state.volumes.surveys.find(node);
+    if (survey != state.volumes.surveys.end() && !survey->second.problem.empty()) continue;
+    if (!results.contains(volume.storage) || !results.at(volume.storage).problem.empty()) continue;
+    if (job.unable.contains(node) || !is_flawless(state, node)) continue;
+    if (state.nodes.at(node).stopping_boot || is_quorum_node(state, node)) continue;
+    return wrong_choice("the job on", volume.str(), chosen, node);
+  }
+  return std::nullopt;
+}
+
 std::optional<Violation> check_copy(const ClusterState& state, const MigrateVm& migration) {
   if (migration.cause != Cause::failback && migration.cause != Cause::balance) return std::nullopt;
   for (const auto& [name, mirror] : state.mirrors) {
@@ -260,6 +282,9 @@ std::optional<Violation> ChoiceChecker::check(NodeId node, std::uint32_t process
     return check_guest(state, migration->vm, migration->to.node, "the migration of");
   }
   if (const auto* job = std::get_if<StartBackupJob>(&proposal)) return check_job(state, *job);
+  if (const auto* job = std::get_if<StartVolumeJob>(&proposal)) {
+    return check_volume_job(state, *job);
+  }
   if (const auto* change = std::get_if<ChangeReceivingNode>(&proposal)) {
     const bool is_unfit = policy_on(state, node, nullptr) >= ConditionPolicy::avoid ||
                           reports_no_journal(state, node);

@@ -210,7 +210,8 @@ std::optional<PlacementRules> RuleWorkload::initial_rules(const Declarations& in
   if (initial.vms.contains(name)) return initial.vms.at(name).policy.placement;
   const SimSite* site = cluster_.env().site;
   std::optional<PlacementRules> rules = vm.policy.placement;
-  if (site == nullptr || !rules) return rules;
+  // RenameWorkload has yet to restore the name.
+  if (site == nullptr || !rules || name != name_of(vm.domain.uuid)) return rules;
   // The rules of a standby VM were mapped from those of the home site.
   const Declarations home = site->peer().cluster().declarations();
   const PlacementRules& at_home = *home.vms.at(name).policy.placement;

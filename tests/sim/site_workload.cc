@@ -641,7 +641,7 @@ void SiteWorkload::release_holds(SimCluster& cluster, const SimNode& via) {
   for (auto& [id, copy] : cluster.env().world.outside) {
     copy.running = false;
     if (!via.state().vms.contains(id) || !via.state().vms.at(id).hold) continue;
-    cluster.send(via.id(), VmCommand{name_of(id), VmCommandKind::release, false});
+    cluster.send(via.id(), VmCommand{vm_name(via.state(), id), VmCommandKind::release, false});
   }
 }
 

@@ -90,6 +90,13 @@ void VolumeWorkload::act(Prng& prng) {
     if (job) cluster_.send(via.id(), CancelTask{TaskId{*job}, prng.chance(500)});
     return;
   }
+  // An operator makes one volume a linked clone of the other, or ends that.
+  if (kind == 4 && !from_image) {
+    auto& all = cluster_.env().volumes->all;
+    const std::string base = name_of(vm) + "-vdx";
+    all[volume].base = all[base].content && all[volume].base.empty() ? base : "";
+    return;
+  }
   VolumeCommand command = kind < 8 ? volume_creation(volume, from_image) : volume_deletion(volume);
   command.order.may_exist = prng.chance(200);
   command.wait = prng.chance(500);

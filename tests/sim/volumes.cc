@@ -7,6 +7,7 @@
 
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
+#include "clusterd/model/vm/stale_files.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
 
@@ -88,6 +89,33 @@ void SimVolumeWorld::check_unused(const ClusterState& state, const std::string& 
   }
 }
 
+std::string SimVolumeWorld::overlay_on(const std::string& name) const {
+  for (const auto& [other, volume] : all) {
+    if (volume.content && volume.base == name) return other;
+  }
+  return "";
+}
+
+void SimVolumeWorld::check_deletion(NodeId host, const std::string& name) {
+  const std::string subject = name_of(host) + " deletes " + name + ", which is needed by ";
+  if (const std::string overlay = overlay_on(name); !overlay.empty()) {
+    cluster_.checkers().fail("V15", subject + overlay);
+  }
+  if (local_overlays.contains(name)) {
+    cluster_.checkers().fail("V15", subject + "an image on " + name_of(local_overlays.at(name)));
+  }
+  const ClusterState& state = cluster_.node(host).state();
+  for (const auto& [vm, snapshots] : state.backups.snapshots) {
+    for (const DiskSnapshot& snapshot : snapshots) {
+      const auto is_it = [&](const auto& disk) { return disk.second.source == volume_path(name); };
+      if (snapshot.complete && snapshot.lineage == state.vms.at(vm).disks.lineage &&
+          !has_forgotten_ && std::ranges::any_of(snapshot.disks, is_it)) {
+        cluster_.checkers().fail("V15", subject + "the snapshot " + snapshot.name);
+      }
+    }
+  }
+}
+
 void SimVolumeWorld::check_stale_files() {
   for (const auto& [name, volume] : all) {
     if (!volume.partial || volume.abandoned || has_forgotten_) continue;
@@ -152,6 +180,53 @@ void SimVolumes::check(const CheckPool& request) {
                                    ? PoolAccess{kVolumeStorageLost}
                                    : PoolAccess{"", kVolumeStorageSize, kVolumeStorageSize / 2}});
   });
+}
+
+// The simulated hosts have no domains besides those of the cluster.
+void SimVolumes::inspect(const Inspect& request) {
+  after_io([this, request] {
+    const SimVolumeWorld& world = *env_.volumes;
+    Answers answers{.has_all_domains = !request.questions.domains.empty()};
+    for (const auto& [key, image] : request.questions.images) {
+      const bool lacks = world.without_image.contains(host_.id);
+      answers.images[key] = {lacks ? CheckCause::missing : CheckCause::none};
+    }
+    for (const auto& [name, storage] : request.questions.storages) {
+      StorageAnswer& answer = answers.storages[name];
+      if (host_.storage_lost) answer.problem = kVolumeStorageLost;
+      for (const auto& [volume, found] : world.all) {
+        if (found.content && !host_.storage_lost) answer.volumes.insert(volume);
+      }
+    }
+    post_(Inspected{request.id, std::move(answers)});
+  });
+}
+
+void SimVolumes::survey(const SurveyVolumes& request) {
+  after_io([this, request] { post_(scan(request)); });
+}
+
+VolumesSurveyed SimVolumes::scan(const SurveyVolumes& request) const {
+  const SimVolumeWorld& world = *env_.volumes;
+  VolumesSurveyed result{{request.revision}};
+  for (const auto& [name, host] : world.local_overlays) {
+    if (host != host_.id || !request.volumes.contains({kVolumeStorage, name})) continue;
+    result.survey.dependents[{kVolumeStorage, name}] = "/local/overlay";
+  }
+  if (host_.storage_lost) {
+    result.survey.unreached[kVolumeStorage] = kVolumeStorageLost;
+    return result;
+  }
+  for (const auto& [name, volume] : world.all) {
+    const VolumeName full_name{kVolumeStorage, name};
+    if (volume.partial) result.survey.stale_files[{kVolumeStorage, "." + name + ".partial"}] = 4096;
+    if (!volume.content) continue;
+    if (request.unmeasured.contains(full_name)) result.sizes[full_name] = volume.size;
+    const std::string overlay = world.overlay_on(name);
+    if (overlay.empty() || !request.volumes.contains(full_name)) continue;
+    result.survey.dependents[full_name] = volume_path(overlay);
+  }
+  return result;
 }
 
 void SimVolumes::step(std::uint64_t serial) {
@@ -233,7 +308,14 @@ SimVolumes::Ended SimVolumes::remove(const SimVolumeAttempt& attempt, SimVolume&
   if (volume.content && (is_locked || attempt.fails)) {
     return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "the file is locked"};
   }
+  const std::string& name = request.order.volume.name;
+  if (!scan(request.survey).survey.dependents.empty()) {
+    return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "an image depends on it"};
+  }
+  if (volume.content) env_.volumes->check_deletion(host_.id, name);
+  if (const auto subject = subject_of_stale_file(name)) env_.volumes->all[*subject].partial = false;
   volume.content.reset();
+  volume.base.clear();
   const auto image = env_.world.backups.disks.find(path);
   if (image != env_.world.backups.disks.end()) image->second.snapshots.clear();
   return VolumeJobEnded{request.op, VolumeOutcome::deleted};

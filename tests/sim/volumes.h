@@ -29,6 +29,7 @@ struct SimVolume {
   std::uint64_t size = 0;
   bool partial = false;    // its temporary file exists
   bool abandoned = false;  // a host has since failed to remove that file
+  std::string base{};      // the volume that its header names as its backing file
   // The job that has completed it as a clone, but with other data than that of its snapshot.
   std::optional<OpId> spoiled_by{};
 };
@@ -54,6 +55,8 @@ class SimVolumeWorld {
   std::uint32_t failing_jobs = 0;        // in thousandths
   std::set<NodeId> without_image;        // the hosts that lack every image
   std::map<std::string, SimVolume> all;  // by name
+  // For a volume, the one host that has an image above it on a local disk.
+  std::map<std::string, NodeId> local_overlays;
   std::map<std::uint64_t, SimVolumeAttempt> attempts;
   std::uint64_t last_attempt = 0;
 
@@ -62,6 +65,10 @@ class SimVolumeWorld {
   // V13: the volume has no other attempt, is not created if it is recorded, and is not deleted if a
   // VM has it. Precondition: the daemon of the host runs.
   void check_attempt(NodeId host, const RunVolumeJob& request);
+  // Returns an existing volume that has this one as its base, or an empty string.
+  [[nodiscard]] std::string overlay_on(const std::string& name) const;
+  // V15: no snapshot and no other volume needs the volume that the host deletes now.
+  void check_deletion(NodeId host, const std::string& name);
   // Notes whether the clone that the host has just completed has the data of its snapshot.
   void examine_clone(NodeId host, const RunVolumeJob& request);
   // V13: no temporary file remains that a host could have removed. Precondition: no job is open.
@@ -91,6 +98,8 @@ class SimVolumes final : public Volumes {
   void run(const RunVolumeJob& request) override;
   void cancel(const CancelVolumeJob& request) override;
   void check(const CheckPool& request) override;
+  void survey(const SurveyVolumes& request) override;
+  void inspect(const Inspect& request) override;
 
  private:
   using Ended = std::optional<VolumeJobEnded>;  // nullopt: the attempt continues
@@ -98,6 +107,7 @@ class SimVolumes final : public Volumes {
   // Runs the action after a short time in which the storage responds, unless the daemon has ended.
   void after_io(std::function<void()> action);
   void step(std::uint64_t serial);
+  [[nodiscard]] VolumesSurveyed scan(const SurveyVolumes& request) const;
   [[nodiscard]] Ended examine(const RunVolumeJob& request, SimVolume& volume) const;
   [[nodiscard]] Ended fill(SimVolumeAttempt& attempt, SimVolume& volume) const;
   [[nodiscard]] Ended remove(const SimVolumeAttempt& attempt, SimVolume& volume) const;

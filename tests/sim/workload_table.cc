@@ -14,6 +14,7 @@
 #include "tests/sim/operator_workload.h"
 #include "tests/sim/pair_workload.h"
 #include "tests/sim/readiness.h"
+#include "tests/sim/rename_workload.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
 #include "tests/sim/snapshot_workload.h"
@@ -522,6 +523,11 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteRun& site) { return site.cluster.env().volumes->last_attempt > 0; }},
     {"snapshots", nullptr, start_actor<SnapshotWorkload>,
      [](SiteRun& site) { return !site.cluster.env().world.backups.instants.empty(); }},
+    {"renames", nullptr, start_actor<RenameWorkload>,
+     [](SiteRun& site) {
+       const SimNode* best = site.cluster.authority();
+       return best != nullptr && !best->state().former_names.empty();
+     }},
     {"fault tolerance",
      [](SiteDraft& site) {
        if (!site.is_recovery && site.run.vms == 0)

@@ -17,6 +17,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
+#include "clusterd/model/api/inquiry.h"
 #include "clusterd/model/credential.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/restore.h"
@@ -75,10 +76,11 @@ struct ApplyConfiguration {
   std::set<std::string> confirmed_removals = {};  // see Removal::name
   bool from_point = false;                        // see ChangeConfiguration
   bool existed = false;                           // likewise
+  std::vector<ExpectedProblem> problems = {};     // that the nodes have found, for a dry run
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to,
-                  s.confirmed_removals, s.from_point, s.existed);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 9; }
+                  s.confirmed_removals, s.from_point, s.existed, s.problems);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 10; }
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -259,7 +261,7 @@ struct ControlRequestTypes {
                    CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
                    GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
                    MirrorCommand, VolumeCommand, GetStorage, SnapshotCommand, GetSnapshots,
-                   AcknowledgeAlarm, UnacknowledgeAlarm, DrillCommand>;
+                   AcknowledgeAlarm, UnacknowledgeAlarm, DrillCommand, AskNodes>;
 };
 using ControlRequest = LargeVariant<ControlRequestTypes>;
 extern template class LargeVariant<ControlRequestTypes>;

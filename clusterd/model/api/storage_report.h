@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/notice.h"
 #include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
@@ -35,10 +36,13 @@ struct PoolReport {
 struct VolumeReport {
   VolumeName name;
   Volume record;
-  std::string used_by{};  // the VM that keeps it from being deleted; empty if it is unused
+  std::string used_by{};  // see VolumeUse::by; empty if nothing is known to need it
   bool deleting = false;
+  // Why it is needed, or has not been checked. It is unused only if this is nullopt.
+  std::optional<Notice> reason{};
+  std::string dependent{};  // if only a survey shows that it is needed: the disk that needs it
 
-  CLUSTERD_FIELDS(s.name, s.record, s.used_by, s.deleting);
+  CLUSTERD_FIELDS(s.name, s.record, s.used_by, s.deleting, s.reason, s.dependent);
 };
 
 // What `apply` needs to know about the nodes to declare a new VM.
@@ -55,8 +59,9 @@ struct StorageReport {
   std::vector<PoolReport> pools;
   std::vector<VolumeReport> volumes;  // sorted by name
   HostDefaults hosts;
+  bool surveying = false;  // a node is about to report what depends on the volumes
 
-  CLUSTERD_FIELDS(s.synced, s.pools, s.volumes, s.hosts);
+  CLUSTERD_FIELDS(s.synced, s.pools, s.volumes, s.hosts, s.surveying);
 };
 
 }  // namespace clusterd

@@ -558,10 +558,18 @@ struct VmDeclaration {
   VmPolicy policy;
   std::map<std::string, std::uint64_t> disk_sizes{};  // the minimum bytes, by the disk's target
   VmHardware hardware{};  // if it is set, `domain` and `disk_sizes` are generated from it
+  // Former names. They identify the VM for a file that has no UUID (config/find_renames.h).
+  std::set<std::string> renamed_from{};
+  // By target, the digest of the image, `from` or cloud-init data that was declared when the volume
+  // was filled. There is an entry only if the declaration has changed since (config/drift.h).
+  std::map<std::string, Digest> filled_with{};
 
   CLUSTERD_KEYS(Key("profile", s.profile, as::kName), Key("domain", s.domain), Inline("", s.policy),
                 Key("disk_sizes", s.disk_sizes, as::size(1ULL << 20, 1ULL << 50).items(256)),
-                Inline("", s.hardware));
+                Inline("", s.hardware),
+                Key("renamed_from", s.renamed_from, as::kName.or_single().items(16)),
+                NoKey(s.filled_with));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 7; }
   friend bool operator==(const VmDeclaration&, const VmDeclaration&) = default;
 };
 

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/model/config/image.h"
 #include "clusterd/model/config/keys.h"
 
 namespace clusterd {
@@ -28,11 +29,13 @@ struct DeclaredDisk {
   std::string storage{};
   std::string volume{};
   std::string from{};  // VM@SNAPSHOT, whose disk with the same target is copied once
+  std::optional<ImageFormat> format{};  // of `image`, or else of the existing `volume`
 
   CLUSTERD_KEYS(Key("image", s.image, as::text(limits::kDetail)),
                 Key("size", s.size, as::size(1ULL << 20, 1ULL << 50)),
                 Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName),
-                Key("from", s.from, as::text(2 * limits::kName + 1)));
+                Key("from", s.from, as::text(2 * limits::kName + 1)), Key("format", s.format));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 6; }
   friend bool operator==(const DeclaredDisk&, const DeclaredDisk&) = default;
 };
 

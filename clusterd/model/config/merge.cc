@@ -5,7 +5,9 @@
 
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/sections.h"
+#include "clusterd/model/config/vm_renames.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/renames.h"
 
 namespace clusterd {
 namespace {
@@ -89,8 +91,11 @@ Configuration with_deletions(Configuration config, const std::set<ObjectName>& d
 Notice summarize_changes(const Configuration& before, const Configuration& after) {
   std::vector<Notice> changes;
   if (before.cluster != after.cluster) changes.push_back(notice::config_settings_changed());
+  const VmRenames renames = renamed_vms(before.vms, after.vms);
+  for (const auto& [from, to] : renames) changes.push_back(notice::config_vm_renamed(from, to));
+  const Configuration renamed = with_renamed_keys(before, renames);
   for_each_section([&](const auto& row) {
-    add_changes(changes, row.key, before.*row.stored, after.*row.stored);
+    add_changes(changes, row.key, renamed.*row.stored, after.*row.stored);
   });
   return changes.empty() ? notice::config_unchanged() : abbreviated_list(std::move(changes));
 }

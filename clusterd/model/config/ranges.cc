@@ -100,6 +100,9 @@ class RangeChecker {
     } else {
       bool valid = true;
       schema::for_each_key(value, [&](const auto& key) {
+        if constexpr (requires { key.value.empty(); }) {
+          if (key.format.allows_single && key.value.empty()) return;  // the key was omitted
+        }
         valid = valid && (this->check(key.value, key.format) || prepend("." + key.path()));
       });
       return valid;

@@ -259,9 +259,10 @@ struct ResourceResult {
   // Whether a bridge that passes its check leads off the host; nullopt if that is not known.
   std::optional<bool> uplink{};
   bool validating = false;  // libvirt has not validated the definition yet
+  bool uses_nat = false;    // a libvirt network that hides its guests behind the host's address
 
   CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
-                  s.shortage, s.file, s.uplink, s.validating);
+                  s.shortage, s.file, s.uplink, s.validating, s.uses_nat);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 

@@ -70,8 +70,12 @@ struct LiveChanges {
   // The keys of the declared devices that the run has lost without a declaration. A guest can eject
   // a device, with the same event as `virsh detach-device`, so the next start has them again.
   std::set<std::string> ejected{};
+  // The name of the domain if the VM was renamed during this run (V17); otherwise empty.
+  std::string domain_name{};
 
-  CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings, s.ejected);
+  CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings, s.ejected,
+                  s.domain_name);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 8; }
   friend bool operator==(const LiveChanges&, const LiveChanges&) = default;
 };
 

@@ -7,11 +7,13 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/base/shared_map.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/image.h"
 #include "clusterd/model/config/storage_pool.h"
 #include "clusterd/model/ids.h"
 
@@ -22,6 +24,11 @@ inline constexpr std::size_t kMaxVolumeJobs = 32;
 inline constexpr std::size_t kVolumeOrderLimit = 128 * 1024;
 inline constexpr std::size_t kVolumeRecordsLimit = 8 * 1024 * 1024;
 inline constexpr std::size_t kVolumeDetailLimit = 512;
+inline constexpr std::size_t kVolumeSurveyLimit = 256 * 1024;        // of one node
+inline constexpr std::size_t kVolumeSurveysLimit = 2 * 1024 * 1024;  // of all nodes
+
+// From this feature level on, the nodes report what depends on a volume (V15).
+inline constexpr std::uint32_t kVolumeSurveyLevel = 4;
 
 struct VolumeName {
   std::string storage;
@@ -70,8 +77,12 @@ struct VolumeOrder {
   std::uint64_t size = 0;  // the minimum bytes; 0: that of the image, or of the existing volume
   VolumeContent content{};
   bool may_exist = false;  // the operator accepts a volume of that name of which there is no record
+  std::optional<ImageFormat> format{};  // as declared, of the image or else of the existing volume
+  ImageFingerprint fingerprint{};       // if it is set, no other file is copied as the image
 
-  CLUSTERD_FIELDS(s.action, s.volume, s.vm, s.source, s.size, s.content, s.may_exist);
+  CLUSTERD_FIELDS(s.action, s.volume, s.vm, s.source, s.size, s.content, s.may_exist, s.format,
+                  s.fingerprint);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 9; }
   friend bool operator==(const VolumeOrder&, const VolumeOrder&) = default;
 };
 
@@ -84,8 +95,11 @@ struct Volume {
   // The digest of the VolumeContent that a job has written. It is reset when a VM declares the
   // volume, and is unset for one that existed before.
   std::optional<Digest> pristine{};
+  ImageFingerprint image{};  // of the order; it has a meaning only while `pristine` is set
+  bool unclaimed = false;    // a job has found it with data, and no VM has declared it since
 
-  CLUSTERD_FIELDS(s.source, s.vm, s.size, s.since, s.pristine);
+  CLUSTERD_FIELDS(s.source, s.vm, s.size, s.since, s.pristine, s.image, s.unclaimed);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 7; }
   friend bool operator==(const Volume&, const Volume&) = default;
 };
 
@@ -111,9 +125,12 @@ struct VolumeJob {
   bool resumed = false;      // an earlier attempt has ended without a result
   bool cancelled = false;
   bool source_lost = false;  // the snapshot that it copies may have been overwritten
+  // A deletion waits until the nodes have surveyed this VolumeState::revision, or a later one.
+  std::uint64_t revision = 0;
 
   CLUSTERD_FIELDS(s.order, s.since, s.origin, s.run, s.unable, s.detail, s.has_existed, s.resumed,
-                  s.cancelled, s.source_lost);
+                  s.cancelled, s.source_lost, s.revision);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 11; }
   friend bool operator==(const VolumeJob&, const VolumeJob&) = default;
 };
 
@@ -127,12 +144,32 @@ struct PoolAccess {
   friend bool operator==(const PoolAccess&, const PoolAccess&) = default;
 };
 
+// What one node has found in the storage and in the headers of the images (V15).
+struct VolumeSurvey {
+  std::uint64_t revision = 0;  // of its request; 0 if there was no volume to examine
+  std::string problem{};       // why the survey has no other results
+  // For each volume that is needed, a disk that is another name of it or has it in its chain.
+  std::map<VolumeName, std::string> dependents{};
+  // The cause for each SurveyedDisk that is `required` and was not read; empty if it is missing.
+  std::map<std::string, std::string> unread{};
+  std::map<std::string, std::string> unreached{};  // the cause for each storage that was not read
+  // The bytes of each file that an interrupted job has left.
+  std::map<VolumeName, std::uint64_t> stale_files{};
+
+  CLUSTERD_FIELDS(s.revision, s.problem, s.dependents, s.unread, s.unreached, s.stale_files);
+  friend bool operator==(const VolumeSurvey&, const VolumeSurvey&) = default;
+};
+
 struct VolumeState {
   SharedMap<VolumeName, Volume> records;
   std::map<OpId, VolumeJob> jobs;  // by the entry that has opened the task; one for each volume
   std::map<NodeId, std::map<std::string, PoolAccess>> access;  // by node and storage
 
-  CLUSTERD_FIELDS(s.records, s.jobs, s.access);
+  std::uint64_t revision = 1;  // rises when the surveys have to be repeated
+  std::map<NodeId, VolumeSurvey> surveys{};
+
+  CLUSTERD_FIELDS(s.records, s.jobs, s.access, s.revision, s.surveys);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 5; }
   friend bool operator==(const VolumeState&, const VolumeState&) = default;
 };
 
@@ -204,7 +241,31 @@ struct PoolChecked {
   CLUSTERD_FIELDS(s.storage, s.access);
 };
 
+// Also an event of the port.
+struct VolumesSurveyed {
+  VolumeSurvey survey{};
+  std::map<VolumeName, std::uint64_t> sizes{};  // the bytes of those `unmeasured` that exist
+  CLUSTERD_FIELDS(s.survey, s.sizes);
+};
+
 // ---- Requests to the port ----
+
+// A disk that a VM or a job uses.
+struct SurveyedDisk {
+  bool has_header = false;  // it is not known to be raw
+  bool required = false;    // only its header can show what it depends on
+  CLUSTERD_FIELDS(s.has_header, s.required);
+  friend bool operator==(const SurveyedDisk&, const SurveyedDisk&) = default;
+};
+
+struct SurveyVolumes {
+  std::uint64_t revision = 0;
+  StoragePools pools{};
+  std::set<VolumeName> volumes{};               // whose dependents are wanted
+  std::map<std::string, SurveyedDisk> disks{};  // by identity; empty if `volumes` is
+  std::set<VolumeName> unmeasured{};            // whose sizes are wanted
+  CLUSTERD_FIELDS(s.revision, s.pools, s.volumes, s.disks, s.unmeasured);
+};
 
 // Where the data of a ClonedDisk is. A guest on any node may be writing to that volume.
 struct CloneSource {
@@ -223,7 +284,10 @@ struct RunVolumeJob {
   bool may_exist = false;
   bool only_clean_up = false;           // removes what an earlier attempt has left, and then fails
   std::optional<CloneSource> source{};  // for `order.content.clone`, unless `only_clean_up` is set
-  CLUSTERD_FIELDS(s.op, s.order, s.pool, s.may_create, s.may_exist, s.only_clean_up, s.source);
+  bool has_existed = false;             // see VolumeJob
+  SurveyVolumes survey{};               // a deletion fails if this finds a dependent
+  CLUSTERD_FIELDS(s.op, s.order, s.pool, s.may_create, s.may_exist, s.only_clean_up, s.source,
+                  s.has_existed, s.survey);
 };
 
 struct CancelVolumeJob {

@@ -93,8 +93,14 @@ def body(scenario):
         snapshots.require(cluster, "snapshot", "delete", VM, "s1")
 
         scenario.step("the VMs and their volumes are deleted, together with a snapshot")
+        cluster.ctl("n1", "delete", "vm", VM)
+        parent = f"ceph/{VM}-vda-{suffix}"
+        listed = generated_vms.volumes(cluster)[parent]
+        expect(listed["used_by"] == "copy", f"the clone keeps its parent: {listed}")
+        reply = cluster.ctl_json("n1", "storage", "delete", parent, "--yes", timeout=DEADLINE)
+        expect(reply.rejected("volume_is_base"), f"{reply}")
         generated_vms.delete_vm(cluster, "copy")
-        generated_vms.delete_vm(cluster, VM)
+        generated_vms.delete_volumes(cluster, f"ceph/{VM}-seed-{suffix}")
         expect(ceph.images() == ["foreign"], f"only the other image remains: {ceph.images()}")
     scenario.require_no_duplicates(witness)
 

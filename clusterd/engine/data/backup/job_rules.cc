@@ -17,7 +17,6 @@
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_server.h"
-#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/reconfigure.h"
 
 namespace clusterd {
@@ -185,10 +184,7 @@ std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& 
   if (vm == state.vms.end() || vm->second.tombstone) {
     return notice::unknown_vm(subject_of(state, task));
   }
-  if ((task.kind == backup || task.kind == snapshot) && is_fault_tolerant(vm->second)) {
-    return notice::fault_tolerance_excludes_disk_jobs(vm->second.name);
-  }
-  return std::nullopt;
+  return task.kind == backup || task.kind == snapshot ? disk_job_ban(vm->second) : std::nullopt;
 }
 
 std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& task) {

@@ -15,7 +15,6 @@
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/backup.h"
@@ -223,8 +222,8 @@ class BackupPlanner {
       if (captures && vm.last_host) preferred = vm.last_host->node;
     } else {
       for (const NodeBoot& host : hosts) {
-        if (!host_condition(state_, host.node, ConditionPolicy::avoid)) continue;
-        results[host.node].fit = Fit::avoid;
+        results[host.node] =
+            fitness_without_vm(state_, host.node, now_, NodePurpose::repository, Detail::omit);
       }
     }
     // If all nodes fail the check, the job still runs, and so reports the cause.

@@ -16,7 +16,6 @@
 #include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
-#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/snapshots.h"
@@ -110,7 +109,7 @@ std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId&
                                           const RestoreOrder& order) {
   const VmState& vm = state.vms.at(id);
   if (vm.tombstone) return notice::unknown_vm(vm.name);
-  if (is_fault_tolerant(vm)) return notice::fault_tolerance_excludes_disk_jobs(vm.name);
+  if (auto ban = disk_job_ban(vm)) return ban;
   if (order.is_revert()) {
     if (auto problem = check_snapshot_ready(state, id, order.point)) return problem;
     if (order.instant || order.origin != id ||

@@ -8,6 +8,7 @@
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/volumes/missing_records.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/snapshots.h"
@@ -95,6 +96,7 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   DiskIdsBySource ids;
   for (const auto& [target, disk] : restore.order.disks) ids[disk.source] = disk.id;
   if (!reverts) adopt_disk_ids(vm, ids);
+  record_volumes_of(state, id);
   forget_repaired_damage(state, restore.order);
   // The earlier failures, such as a missing disk, must not delay the next start.
   vm.failures = FailureRecord{};
@@ -119,6 +121,7 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
     return;
   }
   if (untouched) unmark_disks(state, restore);
+  record_volumes_of(state, id);
   const bool is_whole = partial_disks_of(state, vm).empty();
   const auto& failed = restore.order.is_revert()
                            ? (is_whole ? notice::revert_failed : notice::revert_failed_partly)

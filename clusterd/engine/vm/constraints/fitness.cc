@@ -26,6 +26,7 @@ struct Scope {
   bool (*vm)(const PlacementVm&) = nullptr;  // null: every VM
   bool (*node)(const NodeState&) = nullptr;  // null: every node
   bool by_rule_key = false;                  // VMs with equal RuleKey have the same result
+  bool without_vm = false;                   // the check reads nothing of the VM
 };
 
 bool has_limited_storage(const PlacementVm& vm) {
@@ -70,6 +71,8 @@ bool has_conditions(const NodeState& node) {
 
 constexpr Scope kAlways;
 constexpr Scope kByRules{.by_rule_key = true};
+constexpr Scope kOfNode{.by_rule_key = true, .without_vm = true};
+constexpr Scope kOfHostCondition{.node = has_conditions, .without_vm = true};
 
 // ---- The table ----
 
@@ -105,83 +108,85 @@ constexpr Fit X = Fit::excluded;
 //   |  |  |  |  |  |  |  |  |  test
 //   |  |  |  |  |  |  |  |  |  |  open
 //   |  |  |  |  |  |  |  |  |  |  |  secondary
+//   |  |  |  |  |  |  |  |  |  |  |  |  volume
+//   |  |  |  |  |  |  |  |  |  |  |  |  |  repository
 // clang-format off
 constexpr Row kRows[] = {
-    {"The node accepts no VMs", node_checks::accepts_vms, kByRules,
-     X, X, X, X, X, X, X, o, o, X, o, X},
-    {"The node is a quorum node", node_checks::has_hypervisor, kByRules,
-     X, X, X, X, X, X, X, X, X, X, X, X},
+    {"The node accepts no VMs", node_checks::accepts_vms, kOfNode,
+     X, X, X, X, X, X, X, o, o, X, o, X, o, X},
+    {"The node is a quorum node", node_checks::has_hypervisor, kOfNode,
+     X, X, X, X, X, X, X, X, X, X, X, X, X, X},
     {"The placement rules forbid the node", node_checks::declared_rules, kByRules,
-     X, X, X, X, X, X, o, o, o, X, o, X},
+     X, X, X, X, X, X, o, o, o, X, o, X, o, o},
     // Only the primary can read a mirror, whatever the rules are.
     {"The same, for a VM without mirrors", node_checks::declared_rules, {has_unlimited_storage},
-     o, o, o, o, o, o, X, o, o, o, o, o},
+     o, o, o, o, o, o, X, o, o, o, o, o, o, o},
     {"The node lacks the machine type or the CPU", node_checks::hardware, kByRules,
-     X, X, X, X, X, X, o, o, o, X, o, X},
+     X, X, X, X, X, X, o, o, o, X, o, X, o, o},
     {"The node is in another CPU pool", node_checks::cpu_pool, kAlways,
-     o, X, X, o, o, o, o, o, o, o, o, X},
+     o, X, X, o, o, o, o, o, o, o, o, X, o, o},
     {"The node lacks the machine type of the running guest", node_checks::running_machine, kAlways,
-     o, X, X, o, o, o, o, o, o, o, o, X},
+     o, X, X, o, o, o, o, o, o, o, o, X, o, o},
     {"The node has lost a required storage", node_checks::required_storage,
      {nullptr, has_heartbeats, true},
-     X, X, X, X, o, X, X, X, X, o, X, X},
+     X, X, X, X, o, X, X, X, X, o, X, X, o, o},
     {"The node has lost the file system of a disk", node_checks::shared_file_systems,
      {has_needs, has_lost_storage},
-     X, X, X, X, o, X, X, X, X, o, X, X},
+     X, X, X, X, o, X, X, X, X, o, X, X, o, o},
     {"The node has no usable copy of a mirror", node_checks::usable_storage, {has_limited_storage},
-     X, X, X, X, X, X, o, o, X, o, o, X},
+     X, X, X, X, X, X, o, o, X, o, o, X, o, o},
     {"Its copy is not connected", node_checks::shared_storage, {has_limited_storage},
-     o, X, X, o, o, o, o, o, o, o, o, o},
+     o, X, X, o, o, o, o, o, o, o, o, o, o, o},
     {"A disk is on other storage than the VM last used", node_checks::same_storage, {has_findings},
-     X, X, X, X, o, X, X, X, X, o, X, X},
+     X, X, X, X, o, X, X, X, X, o, X, X, o, o},
     {"The node is not the primary of a mirror", node_checks::open_storage, {has_limited_storage},
-     o, o, o, o, o, A, X, X, o, o, X, o},
+     o, o, o, o, o, A, X, X, o, o, X, o, o, o},
     // An outdated copy would silently replace good data in a repository or at another site.
     {"The node has not proven that it has the current disks", node_checks::proven_disks,
      {has_needs},
-     o, o, o, o, o, o, X, X, o, o, o, o},
+     o, o, o, o, o, o, X, X, o, o, o, o, o, o},
     {"The node has a persistent definition of the VM", node_checks::no_stray_definition,
      {nullptr, has_stray_definitions},
-     X, X, X, X, X, X, o, o, o, o, o, X},
+     X, X, X, X, X, X, o, o, o, o, o, X, o, o},
     {"The node cannot decrypt the firmware state", node_checks::firmware_key, {has_firmware_state},
-     X, X, X, X, X, X, o, o, o, o, o, X},
+     X, X, X, X, X, X, o, o, o, o, o, X, o, o},
     {"The check of a disk has failed", node_checks::working_disks, {has_findings},
-     o, o, o, o, o, o, L, L, o, o, o, o},
+     o, o, o, o, o, o, L, L, o, o, o, o, o, o},
     // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
     {"Any readiness check has failed", node_checks::passed_checks, {has_findings},
-     L, X, X, X, o, L, o, o, o, o, o, X},
-    {"The node is drained, is leaving or has a problem", node_checks::works_on_disks, kByRules,
-     o, o, o, o, o, o, o, L, L, o, o, o},
+     L, X, X, X, o, L, o, o, o, o, o, X, o, o},
+    {"The node is drained, is leaving or has a problem", node_checks::works_on_disks, kOfNode,
+     o, o, o, o, o, o, o, L, L, o, o, o, L, o},
     {"A network of the VM has a condition", node_checks::working_networks,
      {nullptr, has_conditions},
-     L, X, X, X, o, L, o, o, o, o, o, X},
-    {"The whole node is evacuated", node_checks::not_evacuated, {nullptr, has_conditions},
-     L, X, X, X, o, L, A, A, L, A, o, X},
-    {"The whole node is avoided", node_checks::not_avoided, {nullptr, has_conditions},
-     L, X, X, X, o, L, A, A, A, A, o, X},
+     L, X, X, X, o, L, o, o, o, o, o, X, o, o},
+    {"The whole node is evacuated", node_checks::not_evacuated, kOfHostCondition,
+     L, X, X, X, o, L, A, A, L, A, o, X, X, A},
+    {"The whole node is avoided", node_checks::not_avoided, kOfHostCondition,
+     L, X, X, X, o, L, A, A, A, A, o, X, L, A},
     // Nothing that is required is forbidden, and a VM that does arrive clears the node.
     {"Starts or migrations have failed repeatedly on the node", node_checks::runs_vms,
      {nullptr, has_run_failures},
-     L, A, X, X, o, A, o, o, o, A, o, A},
+     L, A, X, X, o, A, o, o, o, A, o, A, o, o},
     // The difference may be intended, so a failover and a drain may still use the node.
     {"A bridge has an uplink only on other nodes", node_checks::connected_bridges,
      {has_isolated_bridges},
-     A, A, X, X, o, A, o, o, o, o, o, A},
+     A, A, X, X, o, A, o, o, o, o, o, A, o, o},
     {"The readiness of the node is unknown", node_checks::known_readiness, {has_needs},
-     A, A, A, o, o, A, o, o, o, o, o, A},
+     A, A, A, o, o, A, o, o, o, o, o, A, o, o},
     {"The node is quarantined, or the VM has failed there", node_checks::steady, kAlways,
-     A, A, X, o, o, A, o, o, o, o, o, A},
+     A, A, X, o, o, A, o, o, o, o, o, A, o, o},
     {"Its copy of a mirror may differ", node_checks::trusted_storage, {has_limited_storage},
-     A, A, X, o, o, o, o, o, o, o, o, o},
+     A, A, X, o, o, o, o, o, o, o, o, o, o, o},
     {"The node cannot run the pair of a fault-tolerant VM", node_checks::runs_pairs, {needs_pair},
-     A, o, o, o, o, o, o, o, o, o, o, X},
+     A, o, o, o, o, o, o, o, o, o, o, X, o, o},
     // A handover leaves the VM unprotected until it has a new secondary.
     {"The VM runs with fault tolerance", node_checks::runs_alone, {needs_pair},
-     o, o, X, o, o, o, o, o, o, o, o, o},
+     o, o, X, o, o, o, o, o, o, o, o, o, o, o},
     // This passes by itself. It is last, so that it is reported only if it is the only problem.
     {"A failed migration has left a copy on the node", node_checks::no_stale_target,
      {has_stale_target},
-     X, X, X, o, o, X, o, o, o, o, o, X},
+     X, X, X, o, o, X, o, o, o, o, o, X, o, o},
 };
 // clang-format on
 
@@ -199,6 +204,7 @@ constexpr CheckSet rows_where(Predicate is_selected) {
 }
 
 constexpr CheckSet kByRuleKey = rows_where([](const Row& row) { return row.scope.by_rule_key; });
+constexpr CheckSet kWithoutVm = rows_where([](const Row& row) { return row.scope.without_vm; });
 
 // For each purpose and tolerated result, the rows whose result is worse.
 constexpr auto kWorseRows = [] {
@@ -212,9 +218,13 @@ constexpr auto kWorseRows = [] {
   return all;
 }();
 
-CheckSet rows_worse_than(Fit tolerated, NodePurpose purpose) {
+constexpr CheckSet rows_worse_than(Fit tolerated, NodePurpose purpose) {
   return kWorseRows[static_cast<std::size_t>(purpose)][static_cast<std::size_t>(tolerated)];
 }
+static_assert(((rows_worse_than(o, NodePurpose::volume) |
+                rows_worse_than(o, NodePurpose::repository)) &
+               ~kWithoutVm) == 0,
+              "a check that needs a VM cannot decide about work without one");
 
 Fitness evaluate(CheckSet rows, const PlacementVm& vm, const PlacementNode& node,
                  NodePurpose purpose, Detail detail) {
@@ -293,6 +303,9 @@ PlacementVm::PlacementVm(const ClusterState& cluster, const VmState& vm, const R
 PlacementVm::PlacementVm(const ClusterState& cluster, const ResolvedVm& settings)
     : cluster_(&cluster), rules_(&settings), checks_(table::kByRuleKey) {}
 
+PlacementVm::PlacementVm(const ClusterState& cluster)
+    : cluster_(&cluster), checks_(table::kWithoutVm) {}
+
 const ResolvedVm& PlacementVm::rules() const {
   if (rules_ != nullptr) return *rules_;
   if (!resolved_) resolved_ = resolved(*cluster_, *state_);
@@ -309,6 +322,11 @@ Fitness fitness(const PlacementVm& vm, const PlacementNode& node, NodePurpose pu
                 Detail detail, Fit tolerated) {
   const CheckSet rows = table::rows_worse_than(tolerated, purpose) & vm.checks() & node.checks;
   return table::evaluate(rows, vm, node, purpose, detail);
+}
+
+Fitness fitness_without_vm(const ClusterState& state, NodeId node, ClusterTime now,
+                           NodePurpose purpose, Detail detail) {
+  return fitness(PlacementVm(state), {state, node, now}, purpose, detail);
 }
 
 std::optional<Exclusion> hard_exclusion(const ClusterState& state, const VmState& vm, NodeId node,

@@ -30,8 +30,11 @@ enum class NodePurpose : std::uint8_t {
   test,                // boots a copy from a restore point
   open,                // has been chosen already, and uses the disks now
   secondary,           // runs the secondary of a fault-tolerant VM
+  // These are work without a VM.
+  volume,      // writes a new volume
+  repository,  // runs a job on a backup repository
 };
-inline constexpr std::size_t kPurposes = static_cast<std::size_t>(NodePurpose::secondary) + 1;
+inline constexpr std::size_t kPurposes = static_cast<std::size_t>(NodePurpose::repository) + 1;
 
 // Returns the purpose of the target to which a VM moves for `cause`. Unless `live`, the VM is
 // stopped and started again.
@@ -75,6 +78,8 @@ class PlacementVm {
   // Stands for all VMs with the RuleKey of `settings`. Only the checks of the rules and of the node
   // apply to it; unfit_nodes() has the others.
   PlacementVm(const ClusterState& cluster, const ResolvedVm& settings);
+  // Stands for work without a VM. Only the checks of the node itself apply to it.
+  explicit PlacementVm(const ClusterState& cluster);
 
   [[nodiscard]] const ClusterState& cluster() const { return *cluster_; }
   [[nodiscard]] const VmState& state() const { return *state_; }
@@ -88,7 +93,7 @@ class PlacementVm {
  private:
   const ClusterState* cluster_;
   const VmState* state_ = nullptr;
-  const ResolvedVm* rules_;
+  const ResolvedVm* rules_ = nullptr;
   mutable std::optional<ResolvedVm> resolved_;  // filled on demand if `rules_` is null
   std::optional<NodeId> source_;
   bool has_limited_storage_ = false;
@@ -107,6 +112,10 @@ struct Fitness {
 // skipped. Cannot fail.
 [[nodiscard]] Fitness fitness(const PlacementVm& vm, const PlacementNode& node, NodePurpose purpose,
                               Detail detail, Fit tolerated = Fit::fit);
+
+// Like fitness(), for the purpose of work without a VM. Precondition: the node is in the state.
+[[nodiscard]] Fitness fitness_without_vm(const ClusterState& state, NodeId node, ClusterTime now,
+                                         NodePurpose purpose, Detail detail);
 
 // Returns why the node is excluded at state.time, or nullopt. It ignores all preferences, so
 // `apply` may call it. Precondition: the VM is declared, and the node is in the state.

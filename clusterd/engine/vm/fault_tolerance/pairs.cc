@@ -117,6 +117,11 @@ void settle_secondary(ClusterState& state, const VmId& id, const VmState& vm) {
 
 }  // namespace
 
+std::optional<Notice> disk_job_ban(const VmState& vm) {
+  if (!is_fault_tolerant(vm)) return std::nullopt;
+  return notice::fault_tolerance_excludes_disk_jobs(vm.name);
+}
+
 const Secondary* synchronized_secondary(const VmState& vm) {
   const Secondary* secondary = secondary_of(vm);
   return secondary && secondary->phase == SecondaryPhase::synchronized ? secondary : nullptr;

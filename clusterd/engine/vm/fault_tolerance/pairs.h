@@ -16,6 +16,10 @@ namespace clusterd {
   return is_in(VmSet::fault_tolerant, vm);
 }
 
+// Returns why the VM can have no backup, restore or snapshot, or nullopt unless it is fault
+// tolerant.
+[[nodiscard]] std::optional<Notice> disk_job_ban(const VmState& vm);
+
 // Returns the VM's secondary if it could take over now, or else nullptr.
 [[nodiscard]] const Secondary* synchronized_secondary(const VmState& vm);
 

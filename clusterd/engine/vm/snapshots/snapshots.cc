@@ -9,7 +9,6 @@
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/core.h"
-#include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/snapshots.h"
 
@@ -86,7 +85,7 @@ const DiskSnapshot* find_snapshot(const ClusterState& state, const VmId& vm,
 }
 
 std::optional<Notice> check_snapshot_disks(const ClusterState& state, const VmState& vm) {
-  if (is_fault_tolerant(vm)) return notice::fault_tolerance_excludes_disk_jobs(vm.name);
+  if (auto ban = disk_job_ban(vm)) return ban;
   const auto disks = written_devices(state, vm);
   if (disks.empty()) return notice::snapshot_no_disks(vm.name);
   for (const auto& [target, device] : disks) {
@@ -167,6 +166,33 @@ void spoil_snapshots_of(ClusterState& state, const std::string& source) {
       store_snapshot(state, vm, std::move(snapshot));
     }
   }
+}
+
+std::vector<std::string> snapshots_ended_by(const ClusterState& state, const VmId& id,
+                                            const VmDeclaration* next, bool forced) {
+  const VmState& vm = state.vms.at(id);
+  const Signatures& declared = vm_declaration(state, vm)->domain.signatures;
+  const auto loses = [&](const auto& disk) {
+    const auto is_it = [&](const auto& one) {
+      return is_same_disk(one.second.writes, disk.second.source);
+    };
+    const Devices& devices = effective_domain(state, vm)->devices;
+    const auto had = std::ranges::find_if(devices, is_it);
+    if (had == devices.end()) return false;
+    // A recorded change of a device stays in force until its declaration changes (R31).
+    const bool stays = !forced && is_same_device(find_device(declared, had->first),
+                                                 find_device(next->domain.signatures, had->first));
+    const bool is_recorded = vm.definition.changes.contains(had->first);
+    return !(stays && is_recorded) && std::ranges::none_of(next->domain.devices, is_it);
+  };
+  std::vector<std::string> ended;
+  for (const DiskSnapshot& snapshot : snapshots_of(state, id)) {
+    if (snapshot.lineage != vm.disks.lineage) continue;
+    if (next == nullptr || std::ranges::any_of(snapshot.disks, loses)) {
+      ended.push_back(snapshot.name);
+    }
+  }
+  return ended;
 }
 
 SnapshotListReport report_snapshots(const ClusterState& state, const std::optional<VmId>& vm) {

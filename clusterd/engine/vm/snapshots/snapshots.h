@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "clusterd/model/state.h"
 
@@ -39,6 +40,11 @@ void forget_snapshot(ClusterState& state, const VmId& vm, const std::string& nam
 void keep_snapshots_usable(ClusterState& state, const VmId& vm);
 // Marks the snapshots that include a deleted disk as incomplete.
 void spoil_snapshots_of(ClusterState& state, const std::string& source);
+
+// Returns the names of the snapshots of a declared VM that cannot be used once its declaration is
+// `next`, which is nullptr for its deletion. `forced` discards the recorded changes of its devices.
+[[nodiscard]] std::vector<std::string> snapshots_ended_by(const ClusterState& state, const VmId& vm,
+                                                          const VmDeclaration* next, bool forced);
 
 // Returns the reply to GetSnapshots without `synced`: those of `vm`, or else of all VMs.
 [[nodiscard]] SnapshotListReport report_snapshots(const ClusterState& state,

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
+#include "clusterd/model/config/storage_queries.h"
 
 namespace clusterd {
 namespace {
@@ -30,8 +31,11 @@ CheckPool check_for(const StepContext& context, const std::string& name, const S
   for (auto one = records.lower_bound({name, ""}); one != records.end(); ++one) {
     if (one->first.storage != name || pool.rbd || pool.mirrors) break;
     // An empty mount point looks like the directory, but lacks the disks of the declared VMs.
-    const bool is_sample = state.config.vms.contains(one->second.vm) && !one->second.pristine &&
-                           !job_on(state, one->first);
+    // A VM with its own XML may have had a file that its operator has removed since.
+    const auto vm = state.config.vms.find(one->second.vm);
+    const bool is_sample =
+        vm != state.config.vms.end() && !one->second.pristine && !job_on(state, one->first) &&
+        std::ranges::count(declared_volumes(vm->second), one->first, &DeclaredVolume::name) != 0;
     if (pool.luns.empty() && !is_sample) continue;
     check.volumes.insert(one->first.name);
     if (pool.luns.empty()) break;

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
+#include "clusterd/engine/vm/volumes/surveys.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 
 namespace clusterd {
@@ -61,7 +62,7 @@ void VolumeExecutor::begin(StepContext& context, const VolumeJob& job) {
   const VolumeOrder& order = job.order;
   const OpId& op = job.run->op;
   Attempt& attempt = attempts_[op];
-  const auto refuse = [&](const char* cause) {
+  const auto refuse = [&](const std::string& cause) {
     attempt.result = VolumeJobEnded{op, VolumeOutcome::failed, 0, cause};
   };
   // The job of an outdated state may have ended long ago, and its volume be in use (R4, R10).
@@ -69,8 +70,11 @@ void VolumeExecutor::begin(StepContext& context, const VolumeJob& job) {
     return refuse("the cluster has continued from an earlier state");
   }
   // libvirt may have attached the disk since the command.
-  if (order.action == VolumeAction::remove && VolumeUsers(state).of(order.source) != nullptr) {
-    return refuse("a VM has the volume again");
+  SurveyVolumes survey;
+  if (order.action == VolumeAction::remove) {
+    const auto use = VolumeUsers(state).use_of(order.volume, order.source);
+    if (use) return refuse(use->by + " needs the volume");
+    survey = last_survey_of(state, job);
   }
   const bool resumed = job.resumed || job.run->incarnation != context.self().incarnation;
   const bool is_new = order.size != 0 || !order.content.is_empty();
@@ -84,7 +88,9 @@ void VolumeExecutor::begin(StepContext& context, const VolumeJob& job) {
                             .may_create = is_new && !job.has_existed,
                             .may_exist = order.may_exist || !is_new || job.has_existed || resumed,
                             .only_clean_up = job.cancelled,
-                            .source = std::move(source)});
+                            .source = std::move(source),
+                            .has_existed = job.has_existed,
+                            .survey = std::move(survey)});
 }
 
 }  // namespace clusterd

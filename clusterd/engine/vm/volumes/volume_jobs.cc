@@ -6,12 +6,16 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/mirrors/mirror_tasks.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
+#include "clusterd/engine/vm/volumes/surveys.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/tasks.h"
 #include "clusterd/notices/volumes.h"
@@ -50,6 +54,7 @@ std::optional<Notice> clone_problem(const ClusterState& state, const VolumeOrder
 std::optional<Notice> check_creation(const ClusterState& state, const VolumeOrder& order,
                                      const StoragePool& pool) {
   const std::string& name = order.volume.name;
+  if (!is_name(name)) return notice::volume_name_invalid(order.volume.str());
   if (state.volumes.records.contains(order.volume)) {
     return notice::volume_recorded(order.volume.str());
   }
@@ -69,12 +74,24 @@ std::optional<Notice> check_creation(const ClusterState& state, const VolumeOrde
   return clone_problem(state, order);
 }
 
+// Returns the identity of a recorded volume or of a stale file, or else an empty string.
+std::string source_of_volume(const ClusterState& state, const VolumeName& volume) {
+  if (state.volumes.records.contains(volume)) return state.volumes.records.at(volume).source;
+  const auto stale_files = known_stale_files(state);
+  return stale_files.contains(volume) ? stale_files.at(volume).source : "";
+}
+
+// What an earlier survey has found may be outdated, so the job waits for a new one.
 std::optional<Notice> check_deletion(const ClusterState& state, const VolumeName& volume,
                                      const StoragePool& pool) {
-  if (!state.volumes.records.contains(volume)) return notice::volume_unknown(volume.str());
+  const std::string source = source_of_volume(state, volume);
+  if (!state.volumes.records.contains(volume) && source.empty()) {
+    return notice::volume_unknown(volume.str());
+  }
+  // At a lower level, only the executor spares the volume of a snapshot or of a job.
   const VolumeUsers users(state);
-  if (const std::string* vm = users.of(state.volumes.records.at(volume).source)) {
-    return notice::volume_in_use(volume.str(), *vm);
+  if (state.feature_level >= kVolumeSurveyLevel || users.of(source) != nullptr) {
+    if (auto use = users.use_of(volume, source)) return std::move(use->reason);
   }
   return pool.mirrors ? std::optional(notice::volume_is_mirror(volume.name)) : std::nullopt;
 }
@@ -100,12 +117,66 @@ bool has_storage_problem(const ClusterState& state, const VolumeJob& job, NodeId
   return result != results->second.end() && !result->second.problem.empty();
 }
 
-// A node whose storage has a problem may hang, and would then hide the result of the others.
+// A deletion, a clean-up and the search for an existing volume write no data that a faulty node
+// could corrupt, so they can use any node.
+bool writes_data(const VolumeJob& job) {
+  const VolumeOrder& order = job.order;
+  return order.action == VolumeAction::create && !job.cancelled && !job.has_existed &&
+         (order.size != 0 || !order.content.is_empty());
+}
+
+Fitness volume_fitness(const ClusterState& state, NodeId node, Detail detail = Detail::omit) {
+  return fitness_without_vm(state, node, state.time, NodePurpose::volume, detail);
+}
+
+bool is_spared(const ClusterState& state, const VolumeJob& job, NodeId node) {
+  return writes_data(job) && volume_fitness(state, node).fit == Fit::excluded;
+}
+
+// Returns the problem of each node that could make an attempt, but must not write the volume.
+std::vector<Notice> spared_nodes(const ClusterState& state, const VolumeJob& job) {
+  std::vector<Notice> reasons;
+  for (const auto& [node, member] : state.view.members()) {
+    if (!may_execute_job(state, job, node) || !is_spared(state, job, node)) continue;
+    const Exclusion exclusion = volume_fitness(state, node, Detail::full).reason.value();
+    reasons.push_back(notice::node_not_ready(node_name(state, node), describe(exclusion)));
+  }
+  return reasons;
+}
+
+// Returns why no node may write the volume, although some could make an attempt, or nullopt.
+std::optional<Notice> lack_of_sound_node(const ClusterState& state, const VolumeJob& job) {
+  const auto able = std::ranges::count_if(state.view.members(), [&](const auto& member) {
+    return may_execute_job(state, job, member.first);
+  });
+  const std::vector<Notice> spared = spared_nodes(state, job);
+  if (able == 0 || able != std::ssize(spared)) return std::nullopt;
+  return notice::volume_needs_sound_node(job.order.volume.str(), spared);
+}
+
+// A node whose storage has a problem may hang, and would then hide the result of the others. At a
+// lower level, the job stays open for a node that the planner spares.
 bool has_further_node(const ClusterState& state, const VolumeJob& job) {
   return std::ranges::any_of(state.view.members(), [&](const auto& member) {
     return may_execute_job(state, job, member.first) &&
-           !has_storage_problem(state, job, member.first);
+           !has_storage_problem(state, job, member.first) &&
+           (state.feature_level < kVolumeSurveyLevel || !is_spared(state, job, member.first));
   });
+}
+
+// The executor of a deletion repeats its survey, and would hang again.
+bool has_failed_survey(const ClusterState& state, const VolumeJob& job, NodeId node) {
+  const auto survey = state.volumes.surveys.find(node);
+  return job.revision != 0 && survey != state.volumes.surveys.end() &&
+         !survey->second.problem.empty();
+}
+
+// V15: returns what the surveys for a deletion have found against it, or nullopt.
+std::optional<Notice> deletion_obstacle(const ClusterState& state, const VolumeJob& job) {
+  if (job.revision == 0) return std::nullopt;
+  const VolumeUsers users(state);
+  const auto found = SurveyResults(state, users, job.revision).obstacle(job.order.volume);
+  return found ? std::optional(found->reason) : std::nullopt;
 }
 
 // ---- Results ----
@@ -152,7 +223,9 @@ Notice failure_of(const ClusterState& state, const VolumeJob& job, const VolumeJ
   }
   std::vector<std::string> nodes;
   for (const NodeId node : job.unable) nodes.push_back(node_name(state, node));
-  return notice::volume_job_failed(volume, action, nodes, job.detail);
+  const Notice failure = notice::volume_job_failed(volume, action, nodes, job.detail);
+  const std::vector<Notice> spared = spared_nodes(state, job);
+  return spared.empty() ? failure : notice::volume_job_spared_nodes(failure, spared);
 }
 
 // ---- The task ----
@@ -191,6 +264,8 @@ std::optional<Notice> cancel_volume_task(ClusterState& state, const Task& task, 
 Notice describe_volume_task(const ClusterState& state, const Task& task, ClusterTime) {
   const VolumeJob& job = state.volumes.jobs.at(task.id.entry);
   if (!job.run) {
+    if (auto lack = lack_of_sound_node(state, job)) return *lack;
+    if (awaits_survey(state, job.revision)) return notice::volume_job_awaits_survey(task.subject);
     return (pool_of(state, job).mirrors ? notice::volume_job_awaits_mirror
                                         : notice::volume_job_queued)(task.subject);
   }
@@ -228,17 +303,24 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeCommandEntry& body) {
   if (state.volumes.jobs.size() >= kMaxVolumeJobs) {
     return notice::volume_too_many_jobs(kMaxVolumeJobs);
   }
-  if (!creates) order.source = state.volumes.records.at(order.volume).source;
-  entry.task = open_task(state, creates ? TaskKind::create_volume : TaskKind::delete_volume,
-                         order.volume.str());
-  record(state, EventKind::command, std::nullopt, std::nullopt,
-         task_notice(notice::task_requested, *find_task(state, *entry.task)));
+  if (!creates) order.source = source_of_volume(state, order.volume);
   // The minor of a mirror is used again by other mirrors.
   const bool existed = creates && !pool->second.mirrors && has_existed(state, order.source);
-  state.volumes.jobs[entry.id] = {.order = std::move(order),
-                                  .since = state.time,
-                                  .origin = entry.sender,
-                                  .has_existed = existed};
+  VolumeJob job{.order = std::move(order),
+                .since = state.time,
+                .origin = entry.sender,
+                .has_existed = existed};
+  if (state.feature_level >= kVolumeSurveyLevel && !creates) {
+    outdate_surveys(state);
+    job.revision = state.volumes.revision;
+  } else if (state.feature_level >= kVolumeSurveyLevel && !pool->second.mirrors) {
+    if (auto lack = lack_of_sound_node(state, job)) return lack;
+  }
+  entry.task = open_task(state, creates ? TaskKind::create_volume : TaskKind::delete_volume,
+                         job.order.volume.str());
+  record(state, EventKind::command, std::nullopt, std::nullopt,
+         task_notice(notice::task_requested, *find_task(state, *entry.task)));
+  state.volumes.jobs[entry.id] = std::move(job);
   demand_durable(state);
   return std::nullopt;
 }
@@ -249,8 +331,13 @@ std::optional<Notice> on(ApplyContext& entry, const StartVolumeJob& body) {
   if (auto blocker = view_blocker(state)) return blocker;
   const auto found = state.volumes.jobs.find(body.job);
   if (found == state.volumes.jobs.end() || found->second.run || !in_view(state, body.on) ||
-      !may_execute_job(state, found->second, body.on.node)) {
+      !may_execute_job(state, found->second, body.on.node) ||
+      awaits_survey(state, found->second.revision)) {
     return notice::task_entry_stale();
+  }
+  if (const auto obstacle = deletion_obstacle(state, found->second)) {
+    end_volume_job(state, body.job, TaskOutcome::failed, *obstacle);
+    return std::nullopt;
   }
   found->second.run = {entry.id, body.on, member_of(state, body.on.node)->incarnation};
   // The writer must be known even after all other nodes crash.
@@ -278,6 +365,8 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
   if (creates && (is_new || is_found)) {
     Volume exists{order.source, order.vm, body.size, state.time};
     if (is_new && !job->source_lost) exists.pristine = digest_of(to_bytes(order.content));
+    if (exists.pristine) exists.image = order.fingerprint;
+    exists.unclaimed = is_found && state.feature_level >= 4;
     state.volumes.records.insert_or_assign(order.volume, std::move(exists));
     if (job->source_lost && (is_new || !order.may_exist)) {
       end_volume_job(state, id, TaskOutcome::failed, notice::clone_source_gone(volume));
@@ -291,6 +380,8 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
     erase_if(state.volumes.records,
              [&](const auto& one) { return is_same_disk(one.second.source, order.source); });
     spoil_snapshots_of(state, order.source);
+    for (auto& [node, survey] : state.volumes.surveys) survey.stale_files.erase(order.volume);
+    outdate_surveys(state);
     end_volume_job(state, id, TaskOutcome::succeeded, notice::volume_deleted(volume));
     return std::nullopt;
   }
@@ -340,6 +431,7 @@ void release_volume_jobs(ClusterState& state, const NodeBoot& host) {
   const auto node = state.nodes.find(host.node);
   if (node != state.nodes.end() && node->second.boot == host.boot) {
     state.volumes.access.erase(host.node);
+    state.volumes.surveys.erase(host.node);
   }
 }
 
@@ -351,18 +443,18 @@ std::vector<StartVolumeJob> plan_volume_jobs(const ClusterState& state) {
     if (job.run) ++load[job.run->executor.node];
   }
   for (const auto& [id, job] : state.volumes.jobs) {
-    if (job.run) continue;
-    std::optional<std::tuple<bool, bool, bool, NodeId>> best;
+    if (job.run || awaits_survey(state, job.revision)) continue;
+    // A job waits for a slot on a sound node instead of taking a free one on a worse node.
+    std::optional<std::tuple<bool, std::uint64_t, bool, bool, NodeId>> best;
     for (const auto& [node, member] : state.view.members()) {
-      if (!may_execute_job(state, job, node)) continue;
-      // A drained node may be powered off at any time.
-      const bool is_unsuited =
-          has_storage_problem(state, job, node) || state.nodes.at(node).maintenance;
-      const std::tuple rank(is_unsuited, load[node] >= kVolumeJobsPerNode, node != job.origin,
-                            node);
+      if (!may_execute_job(state, job, node) || is_spared(state, job, node)) continue;
+      const bool may_hang =
+          has_storage_problem(state, job, node) || has_failed_survey(state, job, node);
+      const std::tuple rank(may_hang, volume_fitness(state, node).rank,
+                            load[node] >= kVolumeJobsPerNode, node != job.origin, node);
       if (!best || rank < *best) best = rank;
     }
-    if (!best || std::get<1>(*best)) continue;
+    if (!best || std::get<2>(*best)) continue;
     const NodeId node = std::get<NodeId>(*best);
     ++load[node];
     starts.push_back({id, {node, state.view.member(node).boot}});

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/volumes/surveys.h"
 #include "clusterd/model/config/storage_queries.h"
 #include "clusterd/notices/storage_config.h"
 
@@ -184,37 +184,6 @@ HostDefaults host_defaults(const ClusterState& state) {
 
 }  // namespace
 
-VolumeUsers::VolumeUsers(const ClusterState& state) {
-  for (const auto& entry : state.vms) {
-    const VmState& vm = entry.second;
-    const auto add_devices = [&](const DomainFacts& domain) {
-      for (const auto& [key, device] : domain.devices) {
-        index_.add(device.writes, vm.name);
-        for (const std::string& source : device.reads) index_.add(source, vm.name);
-      }
-    };
-    const VmDeclaration* declaration = vm_declaration(state, vm);
-    const DomainFacts* next = effective_domain(state, vm);
-    if (declaration != nullptr) add_devices(declaration->domain);
-    if (next != nullptr) add_devices(*next);
-    const bool may_run = !vm.holders.empty() || vm.hold;
-    // Only a run shows the backing files that the XML omits.
-    for (const auto& [key, device] : vm.definition.running) {
-      const DeviceSignature* later = next ? find_device(next->signatures, key) : nullptr;
-      if (!may_run && (later == nullptr || later->source != device.source)) continue;
-      index_.add(device.source, vm.name);
-      for (const auto& [detail, value] : device.details) index_.add(value, vm.name);
-    }
-    for (const auto& [key, missed] : vm.definition.missed) index_.add(missed.source, vm.name);
-    if (!may_run) continue;
-    for (const std::string& source : vm.definition.disks) index_.add(source, vm.name);
-  }
-}
-
-const std::string* VolumeUsers::of(const std::string& source) const {
-  return index_.find(source, [](const std::string&) { return true; });
-}
-
 std::optional<OpId> job_on(const ClusterState& state, const VolumeName& volume) {
   for (const auto& [id, job] : state.volumes.jobs) {
     if (job.order.volume == volume) return id;
@@ -253,7 +222,12 @@ std::vector<Finding> check_volumes(const ClusterState& state, const ChangeConfig
 void follow_declared_volumes(ClusterState& state, const Configuration& before) {
   VolumeState& volumes = state.volumes;
   const Configuration& config = state.config;
-  const auto follow = [&](const std::string& name, const VmDeclaration*, const VmDeclaration* vm) {
+  bool changes_disks = before.storage != config.storage;
+  const auto follow = [&](const std::string& name, const VmDeclaration* was,
+                          const VmDeclaration* vm) {
+    if (was == nullptr || vm == nullptr || was->domain.devices != vm->domain.devices) {
+      changes_disks = true;
+    }
     if (vm == nullptr) return;
     for (const DeclaredVolume& declared : declared_volumes(*vm)) {
       if (!volumes.records.contains(declared.name)) continue;
@@ -263,8 +237,12 @@ void follow_declared_volumes(ClusterState& state, const Configuration& before) {
     }
   };
   for_each_difference(before.vms, config.vms, follow);
-  std::erase_if(volumes.access, [&](const auto& one) { return !state.nodes.contains(one.first); });
+  if (changes_disks) outdate_surveys(state);
+  const auto is_gone = [&](const auto& one) { return !state.nodes.contains(one.first); };
+  std::erase_if(volumes.access, is_gone);
+  std::erase_if(volumes.surveys, is_gone);
   if (before.storage == config.storage && before.mirrors == config.mirrors) return;
+  if (before.storage != config.storage) volumes.surveys.clear();
   std::set<VolumeName> declared;
   for (const auto& [name, vm] : config.vms) {
     for (const DeclaredVolume& volume : declared_volumes(vm)) declared.insert(volume.name);
@@ -294,14 +272,26 @@ StorageReport report_storage(const ClusterState& state) {
   for (const auto& [name, pool] : state.config.storage) {
     report.pools.push_back(report_pool(state, name, pool));
   }
-  if (state.volumes.records.empty()) return report;
+  auto volumes = known_stale_files(state);
+  volumes.insert(state.volumes.records.begin(), state.volumes.records.end());
+  if (volumes.empty()) return report;
   const VolumeUsers users(state);
+  const SurveyResults results(state, users, state.volumes.revision);
+  report.surveying = awaits_survey(state, state.volumes.revision);
   std::set<std::string> paired;
   for (const auto& [id, vm] : state.vms.in(VmSet::fault_tolerant)) paired.insert(vm.name);
-  for (const auto& [name, record] : state.volumes.records) {
-    const std::string* user = users.of(record.source);
-    report.volumes.push_back({name, record, user ? *user : "", job_on(state, name).has_value()});
-    const bool has_copy = user != nullptr && paired.contains(*user);
+  for (const auto& [name, record] : volumes) {
+    VolumeReport volume{name, record, "", job_on(state, name).has_value()};
+    if (auto use = users.use_of(name, record.source)) {
+      volume.used_by = std::move(use->by);
+      volume.reason = std::move(use->reason);
+    } else if (auto found = results.obstacle(name)) {
+      volume.used_by = std::move(found->by);
+      volume.reason = std::move(found->reason);
+      volume.dependent = results.dependent_of(name);
+    }
+    const bool has_copy = volume.dependent.empty() && paired.contains(volume.used_by);
+    report.volumes.push_back(std::move(volume));
     std::ranges::find(report.pools, name.storage, &PoolReport::name)->provisioned +=
         (has_copy ? 2 : 1) * record.size;
   }

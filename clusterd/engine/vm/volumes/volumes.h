@@ -5,24 +5,12 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/engine/vm/volumes/volume_users.h"
 #include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/config/check.h"
-#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
-
-// The disks that VMs have, or would have at their next start. It includes backing files.
-class VolumeUsers {
- public:
-  // Takes time in proportion to the number of disks.
-  explicit VolumeUsers(const ClusterState& state);
-  // Returns the name of a VM that has the disk with this identity, or nullptr.
-  [[nodiscard]] const std::string* of(const std::string& source) const;
-
- private:
-  DiskIndex<std::string> index_;
-};
 
 // Returns the id of the open job on the volume, or nullopt.
 [[nodiscard]] std::optional<OpId> job_on(const ClusterState& state, const VolumeName& volume);

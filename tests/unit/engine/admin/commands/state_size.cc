@@ -117,9 +117,17 @@ TEST_CASE_METHOD(LoggedCluster, "state size: objects that accumulate over change
 }
 
 TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its run-time state") {
+  const std::uint32_t level = state().feature_level = GENERATE(2U, 3U, 4U);
+  const auto stored_size = [&](const auto& value) {
+    CountingSink counter;
+    LevelSink sink(counter, level);
+    write(sink, value);
+    return counter.total;
+  };
   const std::string text(16, 'x');
   const Notice shortened = notice::external_message(text);
   VmState vm = vm_state("web");
+  vm.live.domain_name.assign(63, 'x');
   for (const NodeId id : {n1, n2, n3}) {
     vm.awaiting.insert(id);
     vm.failures.avoid_until[id] = now();
@@ -139,7 +147,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its ru
   vm_state("web").holders.clear();
   Configuration without = state().config;
   without.vms.clear();
-  CHECK(encoded_size(declaration("web")) + encoded_size(vm) + recovery <
+  CHECK(stored_size(declaration("web")) + stored_size(vm) + recovery <
         snapshot_budget(state(), state().config) - snapshot_budget(state(), without));
 }
 

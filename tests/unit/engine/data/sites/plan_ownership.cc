@@ -4,6 +4,7 @@
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/model/feature_level.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/removals.h"
 #include "clusterd/notices/site_operations.h"

@@ -3,8 +3,8 @@
 #include "clusterd/engine/vm/constraints/fitness.h"
 
 #include "clusterd/config/declarations_file.h"
+#include "clusterd/config/plan_pruning.h"
 #include "clusterd/config/write_declarations.h"
-#include "clusterd/ctl/config/prune.h"
 #include "clusterd/ctl/config/rollback.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/engine/admin/commands/proposal.h"
@@ -278,7 +278,7 @@ TEST_CASE_METHOD(MirroredVm,
   kept.name = "a";
   kept.desired = DesiredState::stopped;
   kept.state = VmStatus::stopped;
-  CHECK(ctl::prune_undeclared(request, other, status).deleted ==
+  CHECK(config::prune_undeclared(request, other, status).deleted ==
         std::vector<std::string>{"mirrors.unused"});
 }
 

@@ -76,6 +76,10 @@ TEST_CASE_METHOD(Bench, "pool monitor: a directory must have one disk of a decla
   auto& records = cluster.state().volumes.records;
   records.insert_or_assign(VolumeName{"nfs", "a"}, Volume{"/srv/a", "deleted"});
   records.insert_or_assign(VolumeName{"nfs", "b"}, Volume{"/srv/b", "web", 0, {}, Digest(1)});
+  records.insert_or_assign(VolumeName{"nfs", "by-xml"}, Volume{"/srv/by-xml", "web"});
+  for (const char* name : {"b", "c", "d"}) {
+    cluster.declaration("web").hardware.disks[name] = {.storage = "nfs", .volume = name};
+  }
   records.insert_or_assign(VolumeName{"nfs", "c"}, Volume{"/srv/c", "web"});
   records.insert_or_assign(VolumeName{"nfs", "d"}, Volume{"/srv/d", "web"});
   step(seconds(2));

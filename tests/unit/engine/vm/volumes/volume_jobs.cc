@@ -187,6 +187,43 @@ TEST_CASE_METHOD(Jobs, "volume jobs: the origin is preferred, and a node runs tw
   CHECK(planned() == Nodes{n1, n1});
 }
 
+TEST_CASE_METHOD(Jobs, "volume jobs: an avoided node is tried last, and an evacuated one never") {
+  state().feature_level = kVolumeSurveyLevel;
+  create_test_volume(*this, "old");
+  const bool is_evacuated = GENERATE(true, false);
+  state().config.cluster.conditions.sensor =
+      is_evacuated ? ConditionPolicy::evacuate : ConditionPolicy::avoid;
+  node_state("n2").conditions[{ConditionKind::sensor, "psu"}].phase = ConditionPhase::active;
+  const OpId job = open(creation_of("a"));
+  for (const char* name : {"n1", "n3"}) {
+    REQUIRE(planned() == Nodes{node_id(name)});
+    must(VolumeJobEnded{start(job, name), VolumeOutcome::unable, 0, "no image"}, node_id(name));
+  }
+  CHECK(planned() == (is_evacuated ? Nodes{} : Nodes{n2}));
+  if (!is_evacuated) return;
+  check_result(job, TaskOutcome::failed, notice::volume_job_spared_nodes);
+
+  node_declaration("n1").role = node_declaration("n3").role = NodeRole::quorum;
+  CHECK(rejection_of(creation_of("a")) == notice::volume_needs_sound_node);
+  open(deletion_of("old"));
+  survey_everywhere(*this);
+  CHECK(planned() == Nodes{n2});
+}
+
+TEST_CASE_METHOD(Jobs, "volume jobs: at level 3, the log keeps a job open for an evacuated node") {
+  state().feature_level = 3;
+  state().config.cluster.conditions.sensor = ConditionPolicy::evacuate;
+  node_state("n2").conditions[{ConditionKind::sensor, "psu"}].phase = ConditionPhase::active;
+  const OpId job = open(creation_of("a"));
+  for (const char* name : {"n1", "n3"}) {
+    must(VolumeJobEnded{start(job, name), VolumeOutcome::unable, 0, "no image"}, node_id(name));
+  }
+  CHECK(planned().empty());
+  CHECK(kVolumeTask.describe(state(), *find_task(state(), TaskId{job}), state().time) ==
+        notice::volume_needs_sound_node);
+  start(job, "n2");  // as an older coordinator would
+}
+
 TEST_CASE_METHOD(Jobs, "volume jobs: a mirror is filled by its connected primary, never deleted") {
   Mirror& mirror = add_mirror(*this, "m", "n1", "n2");
   state().config.storage["local"].mirrors = MirrorPool{{"n1", "n2"}};

@@ -1,0 +1,166 @@
+#include "resource-agents/volumes/survey.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <utility>
+#include <vector>
+
+#include "clusterd/model/vm/stale_files.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/image_header.h"
+#include "clusterd/os/mounts.h"
+#include "resource-agents/libvirt/connection/pool_volumes.h"
+#include "resource-agents/volumes/dependents.h"
+#include "resource-agents/volumes/stores.h"
+
+namespace clusterd::volumes {
+namespace {
+
+std::string path_of_volume(const StoragePool& pool, const std::string& name) {
+  if (pool.luns.contains(name)) return pool.luns.at(name);
+  if (pool.directory.empty()) return "";
+  return (std::filesystem::path(pool.directory) / name).lexically_normal();
+}
+
+// Returns the bytes that a guest sees of a file or a device, or 0 if it cannot be read.
+std::uint64_t size_for_guest(const std::string& path) {
+  const Descriptor file = open_image(path);
+  const auto header = file ? read_image_header(file) : std::nullopt;
+  if (!header) return 0;
+  if (header->size != 0) return header->size;
+  return static_cast<std::uint64_t>(std::max<off_t>(::lseek(file.get(), 0, SEEK_END), 0));
+}
+
+class StorageSurvey {
+ public:
+  StorageSurvey(libvirt::Session& session, const SurveyVolumes& request)
+      : session_(session), request_(request) {}
+
+  VolumesSurveyed run() && {
+    VolumeSurvey& survey = result_.survey;
+    survey.revision = request_.revision;
+    for (const auto& [name, pool] : request_.pools) {
+      const Status read = pool.rbd ? read_rbd_pool(name, pool) : read_paths(name, pool);
+      if (!read) survey.unreached[name] = read.error().message;
+    }
+    if (request_.volumes.empty() && survey.stale_files.empty()) return std::move(result_);
+    DependentFinder finder(qemu_user_);
+    std::set<VolumeName> volumes = request_.volumes;
+    for (const auto& [stale_file, size] : survey.stale_files) volumes.insert(stale_file);
+    for (const VolumeName& volume : volumes) {
+      finder.add_volume(volume, path_of_volume(request_.pools.at(volume.storage), volume.name));
+    }
+    for (const auto& [source, disk] : request_.disks) {
+      const auto path = path_of_disk(source);
+      const auto unread =
+          path ? finder.add_disk(source, path.value(), disk.has_header) : path.error().message;
+      if (unread && disk.required) survey.unread[source] = *unread;
+    }
+    for (const std::string& file : files_) finder.add_file(file);
+    survey.dependents.insert(finder.dependents().begin(), finder.dependents().end());
+    return std::move(result_);
+  }
+
+ private:
+  // Returns the names in `volumes` that belong to the storage.
+  static std::vector<std::string> names_in(const std::set<VolumeName>& volumes,
+                                           const std::string& storage) {
+    std::vector<std::string> names;
+    for (const VolumeName& volume : volumes) {
+      if (volume.storage == storage) names.push_back(volume.name);
+    }
+    return names;
+  }
+
+  Status read_paths(const std::string& storage, const StoragePool& pool) {
+    StorageUser user;
+    if (!pool.directory.empty()) {
+      if (Status mounted = check_mounted(pool.directory); !mounted) return mounted;
+      const auto image = find_volume(session_, pool, "volume", "");
+      if (!image) return image.error();
+      user = image.value().user;
+      if (user) qemu_user_ = user;
+    }
+    const ActingAs acting(user);
+    for (const std::string& name : names_in(request_.unmeasured, storage)) {
+      const std::uint64_t size = size_for_guest(path_of_volume(pool, name));
+      if (size != 0) result_.sizes[{storage, name}] = size;
+    }
+    if (pool.directory.empty()) return ok_status();
+    const auto names = list_directory(pool.directory);
+    if (!names) return names.error();
+    for (const std::string& name : std::set(names.value().begin(), names.value().end())) {
+      const std::string& path = files_.emplace_back(path_of_volume(pool, name));
+      struct stat status{};
+      if (subject_of_stale_file(name) && ::lstat(path.c_str(), &status) == 0 &&
+          S_ISREG(status.st_mode)) {
+        result_.survey.stale_files[{storage, name}] = static_cast<std::uint64_t>(status.st_size);
+      }
+    }
+    return ok_status();
+  }
+
+  Status read_rbd_pool(const std::string& storage, const StoragePool& pool) {
+    std::set<VolumeName> wanted = request_.volumes;
+    wanted.insert(request_.unmeasured.begin(), request_.unmeasured.end());
+    const auto images = describe_rbd_images(session_, pool, names_in(wanted, storage));
+    if (!images) return images.error();
+    for (const auto& [name, image] : images.value()) {
+      const VolumeName volume{storage, name};
+      if (subject_of_stale_file(name)) result_.survey.stale_files[volume] = image.size;
+      if (request_.unmeasured.contains(volume) && image.size != 0) {
+        result_.sizes[volume] = image.size;
+      }
+      if (request_.volumes.contains(volume) && !image.clone.empty()) {
+        result_.survey.dependents[volume] = "rbd:" + image.clone;
+      }
+    }
+    return ok_status();
+  }
+
+  Result<std::string> path_of_disk(const std::string& source) {
+    constexpr std::string_view kPoolVolume = "volume:";
+    constexpr Duration kConnectTimeout{10000};
+    if (!source.starts_with(kPoolVolume)) return source;
+    const Status connected = session_.ensure(libvirt::Clock::now() + kConnectTimeout);
+    if (!connected) return connected.error();
+    const std::string name = source.substr(kPoolVolume.size());
+    const std::size_t slash = name.find('/');
+    return libvirt::volume_path(session_.connection(), name.substr(0, slash),
+                                name.substr(slash + 1));
+  }
+
+  libvirt::Session& session_;
+  const SurveyVolumes& request_;
+  VolumesSurveyed result_;
+  StorageUser qemu_user_;  // if a storage squashes root
+  std::vector<std::string> files_;
+};
+
+}  // namespace
+
+VolumesSurveyed survey_volumes(libvirt::Session& session, const SurveyVolumes& request) {
+  return StorageSurvey(session, request).run();
+}
+
+Status check_unneeded(libvirt::Session& session, SurveyVolumes request) {
+  if (request.volumes.size() != 1) return Error{"the request names no volume to check"};
+  const VolumeName volume = *request.volumes.begin();
+  // Ceph knows the clones of an image, whatever their pools are.
+  std::erase_if(request.pools,
+                [&](const auto& pool) { return pool.second.rbd && pool.first != volume.storage; });
+  const VolumeSurvey found = survey_volumes(session, request).survey;
+  if (found.dependents.contains(volume)) {
+    return Error{found.dependents.at(volume) + " depends on it"};
+  }
+  if (found.unreached.contains(volume.storage)) return Error{found.unreached.at(volume.storage)};
+  for (const auto& [disk, cause] : found.unread) {
+    if (!cause.empty()) return Error{cause}.in(disk + " may depend on it");
+  }
+  return ok_status();
+}
+
+}  // namespace clusterd::volumes
