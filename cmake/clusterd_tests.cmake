@@ -113,6 +113,9 @@ function(clusterd_ctl_tests)
   add_test(NAME ctl.nfs_owner COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/nfs_owner.py)
   set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema ctl.import_pacemaker
     ctl.setup_host ctl.nfs_owner PROPERTIES LABELS ctl TIMEOUT 300)
+  # It downloads Debian's cloud-init.
+  add_test(NAME integration.cloud_init COMMAND ${CMAKE_SOURCE_DIR}/tests/cloud_init/oracle.py)
+  set_tests_properties(integration.cloud_init PROPERTIES LABELS full TIMEOUT 300)
 endfunction()
 
 # The benchmarks are built only on request. docs/reference/benchmarks.md describes them.

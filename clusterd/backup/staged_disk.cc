@@ -9,15 +9,19 @@
 #include <cstdio>
 #include <tuple>
 
+#include "clusterd/model/vm/stale_files.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::backup {
 namespace {
 
-constexpr const char* kStagedSuffix = ".clusterd-restore";
 // Stays free for the other guests on the storage, in addition to a tenth of the staged data.
 constexpr std::uint64_t kStagingMargin = 256U << 20;
+
+std::string staged_path(const block::Destination& disk) {
+  return disk.image.path + std::string(kStagedFileSuffix);
+}
 
 }  // namespace
 
@@ -38,7 +42,7 @@ bool can_stage(const block::Destination& disk, std::uint64_t bytes) {
 Status discard_staged(const block::Destination& disk) {
   if (!disk.is_file()) return ok_status();
   const block::ActingAs acting(disk.image.user);
-  const std::string path = disk.image.path + kStagedSuffix;
+  const std::string path = staged_path(disk);
   if (::unlink(path.c_str()) == 0 || errno == ENOENT) return ok_status();
   return system_error("cannot remove " + path, errno);
 }
@@ -46,8 +50,8 @@ Status discard_staged(const block::Destination& disk) {
 StagedDisk::StagedDisk(const block::Destination& disk, Kind kind)
     : disk_(disk),
       kind_(kind),
-      staged_(kind == Kind::overlay ? disk.as_overlay(disk.image.path + kStagedSuffix)
-                                    : disk.as_new_file(disk.image.path + kStagedSuffix)) {}
+      staged_(kind == Kind::overlay ? disk.as_overlay(staged_path(disk))
+                                    : disk.as_new_file(staged_path(disk))) {}
 
 // The next restore of the disk repeats this, and reports a failure.
 StagedDisk::~StagedDisk() {

@@ -8,6 +8,7 @@
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/quantity.h"
+#include "clusterd/model/config/vm_renames.h"
 
 namespace clusterd {
 namespace {
@@ -167,17 +168,29 @@ SortedJson changes_of(const SortedJson& before, const SortedJson& after) {
   return changes;
 }
 
-// Converts only the VMs that differ.
+// Converts only the VMs that differ. A rename is a change of "vms.NEW.name".
 SortedJson changes_between(Configuration before, Configuration after) {
+  const VmRenames renames = renamed_vms(before.vms, after.vms);
+  before = with_renamed_keys(std::move(before), renames);
   VmDeclarations old_vms;
   VmDeclarations new_vms;
   for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
     if (old != nullptr) old_vms.adopt(before.vms.find(name));
     if (now != nullptr) new_vms.adopt(after.vms.find(name));
   });
+  for (const auto& [from, to] : renames) {
+    old_vms.adopt(before.vms.find(to));
+    new_vms.adopt(after.vms.find(to));
+  }
   before.vms = std::move(old_vms);
   after.vms = std::move(new_vms);
-  return changes_of(config_json(before), config_json(after));
+  SortedJson old_json = config_json(before);
+  SortedJson new_json = config_json(after);
+  for (const auto& [from, to] : renames) {
+    old_json["vms"][to]["name"] = from;
+    new_json["vms"][to]["name"] = to;
+  }
+  return changes_of(old_json, new_json);
 }
 
 }  // namespace
@@ -195,7 +208,8 @@ std::string changes_json(const Configuration& before, const Configuration& after
     return xml == config.domain_xml.end() ? std::string() : xml->second.text();
   };
   std::map<std::string, std::string> diffs;
-  for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
+  const Configuration renamed = with_renamed_keys(before, renamed_vms(before.vms, after.vms));
+  for_each_difference(renamed.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
     if (old == nullptr || now == nullptr || old->domain.xml == now->domain.xml) return;
     diffs["vms." + name + ".domain.xml"] = xml_diff(text_in(before, *old), text_in(after, *now));
   });

@@ -14,6 +14,16 @@ CLUSTERD_NOTICE(volume_not_declared, (volume), "The LUN or the mirror {volume} i
 CLUSTERD_NOTICE(volume_recorded, (volume), "The volume {volume} exists already");
 CLUSTERD_NOTICE(volume_busy, (volume, task), "Task {task} is working on the volume {volume}");
 CLUSTERD_NOTICE(volume_in_use, (volume, vm), "The volume {volume} is a disk of {vm}");
+CLUSTERD_NOTICE(volume_in_snapshot, (volume, vm, snapshot),
+                "The volume {volume} is part of a snapshot. Run `clusterctl vm snapshot delete "
+                "{vm} {snapshot}` first");
+CLUSTERD_NOTICE(volume_in_work, (volume, worker), "{worker} is working with the volume {volume}");
+CLUSTERD_NOTICE(volume_is_base, (volume, disk, vm),
+                "{disk}{vm:?, a disk of %,} depends on the volume {volume}");
+CLUSTERD_NOTICE(volume_unchecked, (volume, cause),
+                "It is not known whether anything depends on the volume {volume}: {cause}");
+CLUSTERD_NOTICE(volume_needs_sound_node, (volume, nodes),
+                "No node may write the new volume {volume}: {nodes:*; }");
 CLUSTERD_NOTICE(volume_image_in_use, (image, vm),
                 "{image} cannot be copied while {vm} may be writing to it");
 CLUSTERD_NOTICE(volume_is_mirror, (mirror),
@@ -26,9 +36,24 @@ CLUSTERD_NOTICE(volume_too_many_records, (),
                 "`clusterctl storage volumes --unused` lists");
 CLUSTERD_NOTICE(volume_deletion_begun, (volume), "The deletion of {volume} has already begun");
 
+// ---- Why a volume has not been checked ----
+
+CLUSTERD_NOTICE(survey_needs_upgrade, (), "the nodes check that once all of them are upgraded");
+CLUSTERD_NOTICE(survey_awaited, (nodes), "the check on {nodes} has not ended");
+CLUSTERD_NOTICE(survey_without_nodes, (), "no node that runs VMs is online");
+CLUSTERD_NOTICE(survey_failed, (node, cause), "the check on {node} has failed: {cause}");
+CLUSTERD_NOTICE(survey_storage_unread, (storage, cause), "no node can read {storage}: {cause}");
+CLUSTERD_NOTICE(survey_disk_unreadable, (disk, vm, cause),
+                "no node can read the disk {disk} of {vm}: {cause}. Start {vm} once, or delete it");
+CLUSTERD_NOTICE(survey_disk_absent, (disk, vm),
+                "the disk {disk} of {vm} may be on an absent node or an inactive resource. Start "
+                "{vm} once, or delete it");
+
 // ---- Progress ----
 
 CLUSTERD_NOTICE(volume_job_queued, (volume), "{volume} waits for a node");
+CLUSTERD_NOTICE(volume_job_awaits_survey, (volume),
+                "{volume} waits until the nodes have checked that nothing depends on it");
 CLUSTERD_NOTICE(volume_job_awaits_mirror, (volume),
                 "{volume} waits until both copies of its mirror are connected. See `clusterctl "
                 "mirror list`");
@@ -55,6 +80,9 @@ CLUSTERD_NOTICE(volume_vanished, (volume),
                 "this disk. Check that its storage is mounted, or name another `volume`");
 CLUSTERD_NOTICE(volume_job_failed, (volume, action, nodes, detail),
                 "Cannot {action} the volume {volume} on {nodes}: {detail}");
+CLUSTERD_NOTICE(volume_job_spared_nodes, (failure, nodes),
+                "{failure}. No other node may write a new volume: {nodes:*; }. If only such a node "
+                "has the image, copy it to another one, and repeat the command there");
 CLUSTERD_NOTICE(volume_job_cancelled, (volume), "The work on {volume} was cancelled");
 
 // ---- clusterctl ----
@@ -78,6 +106,12 @@ CLUSTERD_NOTICE(volume_name_invalid, (name),
                 "lists it");
 CLUSTERD_NOTICE(volume_deletion_warning, (volumes),
                 "This destroys all data of {volumes}, and cannot be undone");
+CLUSTERD_NOTICE(removal_snapshots, (vm, snapshots),
+                "the {snapshots:snapshot|snapshots} {snapshots} of {vm}");
+CLUSTERD_NOTICE(ctl_ends_snapshots, (vm, snapshots),
+                "{vm} loses its {snapshots:snapshot|snapshots} {snapshots}");
+CLUSTERD_NOTICE(volumes_unchecked, (count, reason),
+                "Volumes that have not been checked: {count}. {reason}");
 CLUSTERD_NOTICE(volumes_none_unused, (), "No volume is unused");
 CLUSTERD_NOTICE(storage_unreachable_from, (storage, node, detail),
                 "{node} cannot use {storage}: {detail}");

@@ -13,6 +13,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/kernel/upgrade.h"
+#include "clusterd/engine/kernel/vm_names.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
@@ -124,6 +125,23 @@ ControlReply what_if_reply(const WhatIf& request, const ClusterState& state, con
   return reply;
 }
 
+// Like Archive::find(), but includes the events that a VM had under its former names.
+Result<std::vector<HistoryLine>> find_archived(Archive& archive, const ClusterState& state,
+                                               const GetHistory& wanted, std::uint64_t end) {
+  std::vector<HistoryLine> lines;
+  for (const NameSpan& span : archived_names(state, wanted.vm, end)) {
+    GetHistory part = wanted;
+    part.vm = span.name;
+    if (span.first > 0) part.after_sequence = std::max(wanted.after_sequence, span.first - 1);
+    const auto found = archive.find(part, span.end);
+    if (!found) return found.error();
+    lines.insert(lines.end(), found.value().begin(), found.value().end());
+  }
+  std::ranges::sort(lines, {}, &HistoryLine::sequence);
+  lines.erase(std::unique(lines.begin(), lines.end()), lines.end());
+  return lines;
+}
+
 // Reads the archive only if the events in the state do not satisfy the query.
 ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, Archive* archive) {
   const std::vector<HistoryLine> recent = history_lines(state, wanted);
@@ -135,7 +153,7 @@ ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, 
   if (archive == nullptr || enough || first <= wanted.after_sequence + 1) {
     return payload_reply(history_json(wanted, {}, recent));
   }
-  const auto old = archive->find(wanted, first);
+  const auto old = find_archived(*archive, state, wanted, first);
   if (!old) return {ReplyCode::rejected, {notice::history_archive_unreadable(old.error().message)}};
   return payload_reply(history_json(wanted, old.value(), recent));
 }
@@ -179,7 +197,8 @@ ControlReply reply_from_state(const ControlRequest& request, const ClusterState&
           },
           [&](const ApplyConfiguration& query) {
             const ChangeConfiguration change = with_supported_defaults(state, change_of(query));
-            return payload_reply(review_json(state.config, review(state, change, now, scratch)));
+            return payload_reply(
+                review_json(state.config, review(state, change, now, scratch, query.problems)));
           },
           [&](const GetCredentials& query) {
             return payload_reply(

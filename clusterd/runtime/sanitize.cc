@@ -49,6 +49,22 @@ void sanitize(std::set<std::string>& names) {
   names = std::move(clean);
 }
 
+// A truncated list would wrongly indicate that the other volumes do not exist.
+void sanitize(Answers& answers) {
+  for (auto& [key, image] : answers.images) {
+    image.detail = sanitize_line(image.detail, kVolumeDetailLimit);
+  }
+  for (auto& [name, storage] : answers.storages) {
+    std::erase_if(storage.volumes, [](const std::string& volume) { return !is_name(volume); });
+    if (storage.volumes.size() > kMaxFoundVolumes) storage = {"it has too many volumes"};
+    storage.problem = sanitize_line(storage.problem, kVolumeDetailLimit);
+  }
+  for (auto& [name, domain] : answers.domains) {
+    std::erase_if(domain.disks, [](const auto& disk) { return !is_name(disk.first); });
+    for (auto& [target, source] : domain.disks) source = sanitize_line(source, limits::kDetail);
+  }
+}
+
 void sanitize(Resources& size) {
   size.memory = std::min(size.memory, limits::kMemory);
   size.vcpus = std::min(size.vcpus, limits::kVcpus);
@@ -107,6 +123,14 @@ void sanitize(std::vector<NfsMount>& mounts) {
 }
 
 // The details can come from the guests, and the times from the other site.
+void sanitize(VolumeSurvey& survey) {
+  survey.problem = sanitize_line(survey.problem, kVolumeDetailLimit);
+  for (auto& [volume, disk] : survey.dependents) sanitize(disk);
+  for (auto* causes : {&survey.unread, &survey.unreached}) {
+    for (auto& [name, cause] : *causes) cause = sanitize_line(cause, kVolumeDetailLimit);
+  }
+}
+
 void sanitize(MirrorObserved& event) {
   event.facts.problem = sanitize_line(event.facts.problem, kMirrorProblemLimit);
   if (event.error) event.error = sanitize_line(*event.error, kMirrorProblemLimit);
@@ -279,9 +303,11 @@ void sanitize(Event& event) {
           [](MirrorObserved& e) { sanitize(e); },
           [](VolumeJobProgressed& e) { e.percent = std::min(e.percent, 100U); },
           [](VolumeJobEnded& e) { e.detail = sanitize_line(e.detail, kVolumeDetailLimit); },
+          [](VolumesSurveyed& e) { sanitize(e.survey); },
           [](PoolChecked& e) {
             e.access.problem = sanitize_line(e.access.problem, kVolumeDetailLimit);
           },
+          [](Inspected& e) { sanitize(e.answers); },
           [](BackupJobEnded& e) { sanitize(e.result); },
           [](RepositoryChecked& e) {
             e.check.detail = sanitize_line(e.check.detail, kRepositoryDetailLimit);

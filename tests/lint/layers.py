@@ -58,7 +58,7 @@ class Layer:
 
 # The longest folder that matches decides.
 LAYERS = {
-    "clusterd/base": Layer([], ["xxh", "zstd.h", "arpa/inet.h"],
+    "clusterd/base": Layer([], ["cctz/", "utf8cpp/", "xxh", "zstd.h", "arpa/inet.h"],
                            forbidden={"filesystem"} | NONDETERMINISTIC, clocks=False),
     "clusterd/model": Layer(PURE, forbidden=IO | THREADS | NONDETERMINISTIC, clocks=False),
     "clusterd/notices": Layer(["clusterd/base"], forbidden=IO | THREADS | NONDETERMINISTIC,
@@ -108,6 +108,7 @@ LAYERS = {
                            "clusterd/adapters/corosync/corosync_settings.h",
                            "clusterd/adapters/corosync/host_files.h",
                            "clusterd/os/child_process.h",
+                           "clusterd/os/image_file.h",
                            "clusterd/os/pause_lock.h",
                            "clusterd/os/deferred_signals.h",
                            "fencing/agent/bmc_sensors.h",
@@ -159,7 +160,7 @@ LAYERS = {
                                           ["nlohmann/", "pugixml.hpp"], system=True),
     "resource-agents/probes": Layer(EDGE + ["clusterd/os",
                                             "resource-agents/libvirt/guest/guest_agent.h"],
-                                    ["curl/", "nlohmann/"], system=True),
+                                    ["curl/", "gnutls/", "nlohmann/"], system=True),
     "resource-agents/nfs": Layer(EDGE + ["clusterd/os"], ["nlohmann/"], system=True),
     "resource-agents/nfs/helper": Layer(["clusterd/base", "clusterd/os",
                                          "resource-agents/nfs/release_protocol.h"], ["rpc/"],
@@ -188,8 +189,10 @@ LAYERS = {
     "resource-agents/block/nbd": Layer(["clusterd/base"], ["libnbd.h"], system=True),
     "resource-agents/volumes": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                              "resource-agents/block", "resource-agents/disks",
-                                             "resource-agents/drbd/programs.h"],
-                                     ["nlohmann/", "pugixml.hpp"], system=True),
+                                             "resource-agents/drbd/programs.h",
+                                             "resource-agents/drbd/volume.h",
+                                             "resource-agents/libvirt/connection/pool_volumes.h"],
+                                     ["libvirt/", "nlohmann/", "pugixml.hpp"], system=True),
     "clusterd/backup": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                      "clusterd/config/write_declarations.h",
                                      "resource-agents/block", "resource-agents/libvirt"],
@@ -273,7 +276,8 @@ ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
              "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h", "seccomp.h", "wslay/",
-             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/")
+             "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/",
+             "utf8cpp/")
 
 # The checks of a node for a VM, and the modules of engine/vm that may use them. All other code of
 # the engine calls fitness(), or vm_storage() for the state of storage that a node has claimed.
@@ -281,6 +285,8 @@ NODE_CHECKS = {
     r"node_checks|avoids": ["constraints"],
     r"limits_nodes|unusable_on|unshared_with|doubt_on": ["constraints", "storage"],
     r"network_condition": ["constraints", "conditions"],
+    r"host_condition": ["constraints", "conditions", "mirrors"],
+    r"fault_tolerance_excludes_disk_jobs": ["fault_tolerance"],
     r"mirror_(migration_|access_)?blocker|mirrors/mirrors\.h": ["mirrors", "storage"],
     r"resource_blocker": ["resources", "storage"],
 }
@@ -387,6 +393,10 @@ def check_node_checks(path, lines, code):
             found = re.search(rf"\b({names})\b", line if INCLUDE.match(line) else plain)
             if found and not path.startswith(tuple(f"clusterd/engine/vm/{m}/" for m in modules)):
                 yield number, "node-check", f"call fitness() or vm_storage() instead of {found[0]}"
+    planner = re.search(r"^(?:std::vector<Start\w+Job>|BackupPlan) plan_\w+\(.*\{$", code, re.M)
+    if planner and not re.search(r"\bfitness(_without_vm)?\(", code):
+        yield (code.count("\n", 0, planner.start()) + 1, "node-check",
+               "a planner of jobs must rank the nodes with fitness() or fitness_without_vm()")
 
 
 def check_cpp(path, text):

@@ -9,15 +9,6 @@
 #include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 
-namespace clusterd {
-
-// The encoding for a feature level compares each newer member with its default.
-inline bool operator==(const ExpectedProblem& a, const ExpectedProblem& b) {
-  return a.vms == b.vms && a.nodes == b.nodes && a.problem == b.problem;
-}
-
-}  // namespace clusterd
-
 namespace canonical_test {
 
 using namespace clusterd;

@@ -27,8 +27,16 @@ inline OpId open_volume_job(LoggedCluster& cluster, const VolumeOrder& order) {
   return job_on(cluster.state(), order.volume).value();
 }
 
+// Each node reports that it has found nothing.
+inline void survey_everywhere(LoggedCluster& cluster) {
+  for (const char* node : {"n1", "n2", "n3"}) {
+    cluster.must(VolumesSurveyed{{cluster.state().volumes.revision}}, cluster.node_id(node));
+  }
+}
+
 // Returns the id of the attempt.
 inline OpId start_volume_job(LoggedCluster& cluster, const OpId& job, const std::string& node) {
+  if (cluster.state().volumes.jobs.at(job).revision != 0) survey_everywhere(cluster);
   cluster.must(StartVolumeJob{job, cluster.host(node)});
   return cluster.state().volumes.jobs.at(job).run.value().op;
 }

@@ -77,6 +77,7 @@ void add_storage(ClusterBuilder& cluster) {
   ClusterState& state = cluster.state();
   state.config.storage["shared"].directory = "/srv/vms";
   for (const auto& [id, node] : state.nodes) {
+    state.volumes.surveys[id].revision = state.volumes.revision;
     PoolAccess& access = state.volumes.access[id]["shared"];
     access.size = gib(2000);
     access.free = gib(1160);

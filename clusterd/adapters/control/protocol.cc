@@ -8,15 +8,6 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/model/serialization.h"
 
-namespace clusterd {
-
-// The encoding for a feature level compares each newer member with its default.
-inline bool operator==(const ExpectedProblem& a, const ExpectedProblem& b) {
-  return a.vms == b.vms && a.nodes == b.nodes && a.problem == b.problem;
-}
-
-}  // namespace clusterd
-
 namespace clusterd::control {
 namespace {
 

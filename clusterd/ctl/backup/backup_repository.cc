@@ -104,9 +104,12 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     std::map<std::string, std::string> owners;
     for (const mover::Point& point : all) owners[point.vm_name] = point.vm;
     if (!repository.declared_vm.empty()) owners[vm] = repository.vm;
+    // The owner may have points under a former name.
+    const std::string& owner = owners.contains(vm) ? owners.at(vm) : repository.vm;
     // The name also finds the points of its earlier VMs, which are shown by their UUIDs.
     for (const mover::Point& point : all) {
-      if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
+      const bool matches = point.vm == repository.vm || point.vm == owner || point.vm_name == vm;
+      if (!vm.empty() && !matches) continue;
       points.push_back(mover::report_point(label_of(repository), point));
       const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
       table.add({owners.at(point.vm_name) == point.vm ? point.vm_name : point.vm, point.id,

@@ -16,6 +16,7 @@
 #include "clusterd/ctl/backup/restored_vm.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/random_uuid.h"
+#include "clusterd/ctl/vm/lost_snapshots.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
@@ -218,6 +219,10 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
     if (saved == nullptr || saved->size >= size) continue;
     kept.push_back(notice::ctl_restore_disk_grows(target, Bytes{saved->size}, Bytes{size}));
   }
+  const auto lost = fetch_lost_snapshots(options, {vm});
+  if (const auto* failed = std::get_if<ControlReply>(&lost)) return *failed;
+  const auto& snapshots = std::get<std::vector<Notice>>(lost);
+  kept.insert(kept.end(), snapshots.begin(), snapshots.end());
   const std::vector<Notice> shown = with_device_sizes(kept, order, content.manifest);
   if (arguments.dry_run) return describe_order(vm, order, shown);
   // An option is given in advance, and so cannot confirm a disk that the operator has not seen.
@@ -228,6 +233,7 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   if (!confirmed) {
     ControlReply refused{ReplyCode::rejected};
     if (!in_advance) refused.notices.push_back(notice::ctl_restore_not_confirmed(vm));
+    if (!in_advance) append_notices(refused, {ReplyCode::rejected, snapshots});
     for (const std::string& target : plan.unconfirmed) {
       refused.notices.push_back(notice::ctl_restore_keep_unconfirmed(vm, target));
     }

@@ -36,6 +36,7 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
   const auto found = loaded.declarations.vms.find(manifest.vm_name);
   if (found == loaded.declarations.vms.end()) return Error{"its declaration lacks the VM"};
   VmDeclaration vm = found->second;
+  vm.renamed_from.clear();
   vm.disk_sizes.clear();  // the restored disks have their sizes, and others may be omitted
   vm.hardware = {};       // only a forged point has it, and it would replace the checked XML
   if (const VmPolicy* declared = profile_of(config, vm); declared != nullptr && !options.copy) {

@@ -2,6 +2,7 @@
 
 #include "clusterd/codec/json_config.h"
 #include "clusterd/codec/json_report.h"
+#include "clusterd/ctl/config/plan_output.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/domain/xml_diff.h"
@@ -56,8 +57,10 @@ int roll_back(const Options& options, bool dry_run, const std::set<std::string>&
               const Configuration& earlier, const Configuration& current) {
   // The daemon rejects a new XML that names a disk which the running VM has left.
   std::set<std::string> switched;
+  const VmRenames renames = undone_renames(current, earlier);
   for (const auto& [name, vm] : current.vms) {
-    if (!earlier.vms.contains(name) || earlier.vms.at(name).domain.xml == vm.domain.xml) continue;
+    const auto old = earlier.vms.find(name_after(renames, name));
+    if (old == earlier.vms.end() || old->second.domain.xml == vm.domain.xml) continue;
     const ControlReply reply = send_request(options, ExportDomain{name});
     if (reply.code != ReplyCode::done) return finish(options, reply);
     const auto exported = from_bytes<ExportedDomain>(reply.payload);
@@ -66,24 +69,24 @@ int roll_back(const Options& options, bool dry_run, const std::set<std::string>&
       if (key.starts_with(kDiskKey)) switched.insert(name);
     }
   }
-  Rollback rollback = plan_rollback(current, earlier, switched);
-  rollback.request.confirmed_removals = allowed_removals;
+  const Rollback rollback = plan_rollback(current, earlier, switched);
+  ApplyMode mode{.origin = current, .dry_run = dry_run, .allowed_removals = allowed_removals};
   if (dry_run || options.yes || rollback.changes_nothing()) {
-    return finish_apply(options, apply_rollback(options, rollback, dry_run));
+    return finish_apply(options, apply_rollback(options, rollback, mode));
   }
   // The review shows commands, whose passwords must not reach the log of a script.
   if (!options.terminal || options.json) return reject(options, notice::rollback_unconfirmed());
-  const ApplyResult review = apply_rollback(options, rollback, true);
+  mode.dry_run = true;
+  const ApplyResult review = apply_rollback(options, rollback, mode);
   if (const int code = finish_apply(options, review); code != 0) return code;
   if (!ask_to_confirm(options, "Apply these changes?")) {
     return reject(options, notice::rollback_unconfirmed());
   }
-  rollback.request.confirmed_removals = removal_names(review.details);
-  ControlReply applied = send_request(options, rollback.request);
-  if (applied.code == ReplyCode::done) {
-    applied.notices.push_back(notice::ctl_apply_done(current.version.value + 1));
-  }
-  return finish(options, applied);
+  mode = {.origin = current,
+          .allowed_removals = review.removals,
+          .hides_warnings = true,
+          .hides_plan = true};
+  return finish_apply(options, apply_rollback(options, rollback, mode));
 }
 
 }  // namespace

@@ -15,11 +15,9 @@ namespace clusterd::ctl {
 [[nodiscard]] std::variant<Configuration, ControlReply> fetch_version(
     const Options& options, std::optional<std::uint64_t> version);
 
-// Returns the result of changes_json() as `apply` prints it.
-[[nodiscard]] std::string format_changes(const Json& changes);
 // Does what `apply` does for the request of a rollback, unless the configuration has changed since
-// it was planned.
+// `mode.origin`.
 [[nodiscard]] ApplyResult apply_rollback(const Options& options, const Rollback& rollback,
-                                         bool dry_run);
+                                         const ApplyMode& mode);
 
 }  // namespace clusterd::ctl

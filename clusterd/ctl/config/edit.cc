@@ -67,7 +67,7 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   text << std::ifstream(path).rdbuf();
   const bool changed = !text.str().empty() && text.str() != files.at(opened);
   const std::string declaration = directory.path() + "/" + yaml;
-  const ApplyMode mode{.base = config.version,
+  const ApplyMode mode{.origin = config,
                        .skip_schema = edit.skip_schema,
                        .allowed_removals = edit.allowed_removals};
   const int code = !succeeded ? reject(options, notice::ctl_edit_editor_failed())

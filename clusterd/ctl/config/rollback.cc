@@ -4,6 +4,7 @@
 #include <pugixml.hpp>
 #include <sstream>
 
+#include "clusterd/config/find_renames.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/engine/admin/commands/removals.h"
@@ -391,9 +392,31 @@ class RollbackPlanner {
 
 }  // namespace
 
+VmRenames undone_renames(const Configuration& current, const Configuration& earlier) {
+  // Only its home site renames a standby VM.
+  VmDeclarations own = earlier.vms;
+  for (const auto& [name, plan] : earlier.recovery_plans) {
+    if (!plan.received) continue;
+    for (const std::string& vm : plan.vms) own.erase(vm);
+  }
+  return renamed_vms(current.vms, own);
+}
+
 Rollback plan_rollback(const Configuration& current, const Configuration& earlier,
                        const std::set<std::string>& switched) {
-  return RollbackPlanner(current, earlier, switched).plan();
+  const VmRenames renames = undone_renames(current, earlier);
+  const Configuration renamed = config::with_renamed_domains(current, renames);
+  std::set<std::string> earlier_switched;
+  for (const std::string& name : switched) earlier_switched.insert(name_after(renames, name));
+  Rollback rollback = RollbackPlanner(renamed, earlier, earlier_switched).plan();
+  Declarations& upsert = rollback.request.upsert;
+  for (const auto& [from, to] : renames) {
+    const Digest xml = upsert.vms.emplace(to, renamed.vms.at(to)).first->second.domain.xml;
+    DomainTexts& texts = upsert.domain_xml;
+    if (!texts.contains(xml)) texts.emplace(xml, renamed.domain_xml.at(xml));
+    if (!renamed.vms.contains(from)) rollback.request.deletions.insert({ConfigSection::vms, from});
+  }
+  return rollback;
 }
 
 }  // namespace clusterd::ctl

@@ -8,6 +8,7 @@
 
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/config/check.h"
+#include "clusterd/model/config/vm_renames.h"
 
 namespace clusterd::ctl {
 
@@ -19,6 +20,9 @@ struct Rollback {
     return request.upsert == Declarations{} && request.deletions.empty();
   }
 };
+
+// Returns the earlier names that a rollback restores, by the current ones.
+[[nodiscard]] VmRenames undone_renames(const Configuration& current, const Configuration& earlier);
 
 // Returns the change from `current` towards `earlier`. It leaves everything as in `current` that
 // locates data, grants access or replaces a fence target, and adds, deletes or starts no VM. It

@@ -188,6 +188,10 @@ std::variant<TaskListReport, ControlReply> fetch_tasks(const Options& options,
   return fetch_decoded<TaskListReport>(options, GetTasks{.id = id, .binary = true});
 }
 
+std::variant<StorageReport, ControlReply> fetch_storage(const Options& options) {
+  return fetch_decoded<StorageReport>(options, GetStorage{.binary = true});
+}
+
 std::variant<Configuration, ControlReply> fetch_configuration(const Options& options) {
   return fetch_decoded<Configuration>(options, ExportConfiguration{});
 }

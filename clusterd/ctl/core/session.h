@@ -10,6 +10,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/api/report.h"
+#include "clusterd/model/api/storage_report.h"
 
 namespace clusterd::ctl {
 
@@ -71,6 +72,7 @@ void print_error(std::string_view line);
 [[nodiscard]] std::variant<StatusReport, ControlReply> fetch_status(const Options& options);
 [[nodiscard]] std::variant<TaskListReport, ControlReply> fetch_tasks(const Options& options,
                                                                      std::optional<TaskId> id);
+[[nodiscard]] std::variant<StorageReport, ControlReply> fetch_storage(const Options& options);
 
 // Returns the stored configuration including its confidential values, or the failed reply.
 [[nodiscard]] std::variant<Configuration, ControlReply> fetch_configuration(const Options& options);

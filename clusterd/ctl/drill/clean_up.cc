@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/notices/ctl_drill.h"

@@ -16,7 +16,6 @@
 #include "clusterd/ctl/drill/fence_steps.h"
 #include "clusterd/ctl/drill/vm_steps.h"
 #include "clusterd/ctl/setup/setup_plan.h"
-#include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_drill.h"
 #include "clusterd/notices/ctl_operator.h"

@@ -104,7 +104,8 @@ int move_mirror_copy(const Options& options, const StatusReport&, const MirrorRe
   if (!mirror.size) mirror.size = report.size >> 20 << 20;
   std::set<std::string> allowed;
   if (options.yes) allowed.insert("mirrors." + name + ".nodes." + from);
-  ApplyResult result = apply_declarations(options, change, stored.version, allowed);
+  ApplyResult result =
+      apply_declarations(options, change, {.origin = stored, .allowed_removals = allowed});
   if (!result.reply.notices.empty() &&
       result.reply.notices[0] == notice::ctl_removals_unconfirmed) {
     result.reply.notices[0] = notice::ctl_not_confirmed();  // this command needs only --yes

@@ -11,6 +11,8 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/reached.h"
 #include "clusterd/ctl/site/site_status.h"
+#include "clusterd/ctl/vm/lost_snapshots.h"
+#include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
@@ -92,6 +94,32 @@ void ask_for_confirmation(const Options& options, const RecoveryPlanReport& plan
   }
 }
 
+// Names the snapshots of the disks that become replicas here. Returns a reply if the operator does
+// not agree. A reprotect and a failback have a confirmation already, because they overwrite disks.
+std::optional<ControlReply> confirm_lost_snapshots(const Options& options,
+                                                   const RecoveryPlanReport& plan,
+                                                   const SiteCommand& request) {
+  const bool hands_over = request.kind == SiteOpKind::switchover && plan.owner && !plan.operation;
+  std::set<std::string> vms;
+  for (const ReplicaReport& vm : plan.vms) {
+    const bool is_overwritten =
+        may_overwrite_disks(request.kind) && vm.state == ReplicaCondition::diverged;
+    if (hands_over || is_overwritten) vms.insert(vm.vm);
+  }
+  if (vms.empty()) return std::nullopt;
+  auto fetched = fetch_lost_snapshots(options, vms);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  auto& lost = std::get<std::vector<Notice>>(fetched);
+  for (const Notice& notice : lost) {
+    if (!options.json) print_text(render(notice) + "\n");
+  }
+  if (lost.empty() || !hands_over || request.dry_run || ask_to_confirm(options, "Continue?")) {
+    return std::nullopt;
+  }
+  lost.push_back(notice::ctl_not_confirmed());
+  return ControlReply{ReplyCode::rejected, std::move(lost)};
+}
+
 int run_site_operation(const Options& options, SiteCommand request) {
   const auto fetched = fetch_plan(options, request.plan);
   if (const auto* failure = std::get_if<ControlReply>(&fetched)) return finish(options, *failure);
@@ -106,6 +134,9 @@ int run_site_operation(const Options& options, SiteCommand request) {
     return finish(options, checked, details);
   }
   if (!options.json) print_text(describe_consequences(request, plan));
+  if (const auto refusal = confirm_lost_snapshots(options, plan, request)) {
+    return finish(options, *refusal, details);
+  }
   if (request.dry_run) return finish(options, checked, details);
   // The checks add the differences between the guests' disks and those with which they would start.
   std::vector<Notice> differences;

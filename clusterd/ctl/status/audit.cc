@@ -11,7 +11,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
-#include "clusterd/ctl/config/config_history.h"
+#include "clusterd/ctl/config/plan_output.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/notices/audit.h"

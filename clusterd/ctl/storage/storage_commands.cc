@@ -3,13 +3,14 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
-#include "clusterd/ctl/storage/volume_plan.h"
+#include "clusterd/ctl/storage/deletion_order.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -50,49 +51,79 @@ std::string format_pools(const StorageReport& report) {
   return table.str() + (problems.empty() ? "" : "\n" + problems);
 }
 
-std::string format_volumes(const StorageReport& report) {
-  if (report.volumes.empty() && given_storage.unused) {
-    return render(notice::volumes_none_unused()) + "\n";
-  }
+std::string format_volumes(const std::vector<VolumeReport>& volumes) {
+  if (volumes.empty() && given_storage.unused) return render(notice::volumes_none_unused()) + "\n";
   Table table({"VOLUME", "SIZE", "USED BY"});
-  for (const VolumeReport& volume : report.volumes) {
-    const std::string unused = volume.deleting ? "being deleted" : "unused";
-    table.add({volume.name.str(), format_size(volume.record.size),
-               volume.used_by.empty() ? fmt::format("{} (last: {})", unused, volume.record.vm)
-                                      : volume.used_by});
+  for (const VolumeReport& volume : volumes) {
+    std::string user = volume.deleting ? "being deleted" : volume.reason ? "unchecked" : "unused";
+    if (!volume.record.vm.empty()) user += fmt::format(" (last: {})", volume.record.vm);
+    if (!volume.used_by.empty()) user = volume.used_by;
+    if (!volume.dependent.empty() && volume.dependent != user) {
+      user += fmt::format(" (through {})", volume.dependent);
+    }
+    const std::uint64_t size = volume.record.size;
+    table.add({volume.name.str(), size == 0 ? "-" : format_size(size), user});
   }
   return table.str();
 }
 
-template <std::string (*kFormat)(const StorageReport&)>
-int show_storage(const Options& options) {
-  auto fetched = fetch_storage(options);
+int show_pools(const Options& options) {
+  const auto fetched = fetch_storage(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
-  auto& report = std::get<StorageReport>(fetched);
-  if (given_storage.unused) {
-    std::erase_if(report.volumes, [](const VolumeReport& one) { return !one.used_by.empty(); });
-  }
-  options.json ? print_json_text(to_json(report)) : print_text(kFormat(report));
+  const auto& report = std::get<StorageReport>(fetched);
+  options.json ? print_json_text(to_json(report)) : print_text(format_pools(report));
   return 0;
 }
 
-// Nothing is deleted unless all volumes exist and are unused.
-int delete_volumes(const Options& options) {
-  const auto fetched = fetch_storage(options);
-  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
-  const auto& known = std::get<StorageReport>(fetched).volumes;
-  std::vector<VolumeName> volumes;
-  for (const std::string& text : given_storage.volumes) {
-    if (std::ranges::count(text, '/') != 1) {
-      return finish(options, {ReplyCode::usage, {notice::volume_name_invalid(text)}});
+bool is_unchecked(const VolumeReport& volume) {
+  return volume.reason && volume.used_by.empty();
+}
+
+// After a change, the nodes need a moment to check again what depends on the volumes.
+std::variant<StorageReport, ControlReply> fetch_surveyed_storage(const Options& options) {
+  constexpr std::chrono::milliseconds kPause{200};
+  const auto limit = std::chrono::steady_clock::now() + std::chrono::seconds(10);
+  const auto may_change = [](const auto& one) {
+    return is_unchecked(one) || !one.dependent.empty();
+  };
+  for (;; std::this_thread::sleep_for(kPause)) {
+    auto fetched = fetch_storage(options);
+    const auto* report = std::get_if<StorageReport>(&fetched);
+    if (report == nullptr || !report->synced || !report->surveying ||
+        std::ranges::none_of(report->volumes, may_change) ||
+        std::chrono::steady_clock::now() >= limit) {
+      return fetched;
     }
-    const auto found =
-        std::ranges::find(known, text, [](const VolumeReport& one) { return one.name.str(); });
-    if (found == known.end()) return reject(options, notice::volume_unknown(text));
-    if (!found->used_by.empty())
-      return reject(options, notice::volume_in_use(text, found->used_by));
-    volumes.push_back(found->name);
   }
+}
+
+int show_volumes(const Options& options) {
+  auto fetched = fetch_surveyed_storage(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  auto& report = std::get<StorageReport>(fetched);
+  std::vector<VolumeReport>& volumes = report.volumes;
+  std::string note;
+  if (const auto first = std::ranges::find_if(volumes, is_unchecked); first != volumes.end()) {
+    const auto count = static_cast<std::size_t>(std::ranges::count_if(volumes, is_unchecked));
+    note = "\n" + render(notice::volumes_unchecked(count, *first->reason)) + "\n";
+  }
+  if (given_storage.unused) {
+    std::erase_if(volumes, [](const VolumeReport& one) { return one.reason.has_value(); });
+  }
+  options.json ? print_json_text(to_json(report)) : print_text(format_volumes(volumes) + note);
+  return 0;
+}
+
+int delete_volumes(const Options& options) {
+  const auto fetched = fetch_surveyed_storage(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  for (const std::string& text : given_storage.volumes) {
+    if (std::ranges::count(text, '/') == 1) continue;
+    return finish(options, {ReplyCode::usage, {notice::volume_name_invalid(text)}});
+  }
+  const auto order = deletion_order(std::get<StorageReport>(fetched), given_storage.volumes);
+  if (const auto* refusal = std::get_if<Notice>(&order)) return reject(options, *refusal);
+  const auto& volumes = std::get<std::vector<VolumeName>>(order);
   const Notice warning = notice::volume_deletion_warning(given_storage.volumes);
   if (!ask_to_confirm(options, render(warning) + ". Continue?")) {
     return finish(options, {ReplyCode::rejected, {warning, notice::ctl_not_confirmed()}});
@@ -112,14 +143,11 @@ int delete_volumes(const Options& options) {
 
 Commands storage_commands() {
   const Commands commands{
-      {"list",
-       "Show the capacity of each storage, and the nodes that reach it",
-       {},
-       show_storage<format_pools>},
+      {"list", "Show the capacity of each storage, and the nodes that reach it", {}, show_pools},
       {"volumes",
        "List the volumes and their VMs",
-       {{"--unused", &given_storage.unused, "List only the volumes that no VM has"}},
-       show_storage<format_volumes>},
+       {{"--unused", &given_storage.unused, "List only the volumes that nothing needs"}},
+       show_volumes},
       {"delete",
        "Destroy unused volumes",
        {{.name = "volume",
@@ -129,7 +157,7 @@ Commands storage_commands() {
        delete_volumes}};
   return {{.name = "storage",
            .help = "Show the declared storage and its volumes, or delete unused volumes",
-           .run = show_storage<format_pools>,
+           .run = show_pools,
            .subcommands = commands}};
 }
 

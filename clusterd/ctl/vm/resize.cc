@@ -4,7 +4,6 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/temporary_directory.h"
-#include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/mirror_queries.h"
@@ -83,7 +82,9 @@ class Resizing {
       now = std::max(now, volume.record.size);
     }
     if (now == 0 && text.starts_with('+')) return notice::resize_size_unknown(target);
-    const auto size = size_after(text, now);
+    // An image may have left an odd size, and a generated disk is declared in whole MiB.
+    constexpr std::uint64_t kStep = 1U << 20;
+    const auto size = size_after(text, is_generated ? (now + kStep - 1) / kStep * kStep : now);
     if (!size) return notice::resize_invalid_size(text);
     if (*size < now) return notice::resize_would_shrink(target, Bytes{now});
     (is_generated ? vm_.hardware.disks.at(target).size.emplace() : vm_.disk_sizes[target]) = *size;
@@ -128,6 +129,7 @@ int resize_vm(const Options& options, const ResizeArguments& given) {
   if (const auto* failed = std::get_if<ControlReply>(&storage)) return finish(options, *failed);
   Resizing resizing(config, std::get<StorageReport>(storage), given.vm);
   if (const auto problem = resizing.apply(given)) return reject(options, *problem);
+  const ApplyMode mode{.origin = config, .dry_run = given.dry_run, .skip_schema = true};
   // The loader checks the ranges, as it does for the user's files.
   config.vms.insert_or_assign(given.vm, resizing.vm());
   auto exported = export_scope(config, {"vms", {given.vm}});
@@ -137,9 +139,7 @@ int resize_vm(const Options& options, const ResizeArguments& given) {
     const Status written = directory.add(file, std::get<0>(exported)[file]);
     if (!written) return reject(options, notice::ctl_write_failed(written.error().message));
   }
-  ApplyResult result =
-      apply_file(options, directory.path() + "/cluster.yaml",
-                 {.base = config.version, .dry_run = given.dry_run, .skip_schema = true});
+  ApplyResult result = apply_file(options, directory.path() + "/cluster.yaml", mode);
   ControlReply& reply = result.reply;
   if (reply.code != ReplyCode::done || given.dry_run) return finish_apply(options, result);
   if (!given.no_wait) {

@@ -12,6 +12,7 @@
 #include "clusterd/ctl/status/status.h"
 #include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/definition.h"
+#include "clusterd/ctl/vm/rename.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/notices/ctl.h"
@@ -175,6 +176,7 @@ Commands vm_commands() {
       vm_create_command(),
       vm_clone_command(),
       vm_resize_command(),
+      vm_rename_command(),
       vm_snapshot_command(),
       vm_action(Scope::vm, "start", Kind::start, "Start a VM and keep it running", "--not-on",
                 "Confirm that you have verified that the VM is not running on this node"),

@@ -18,15 +18,19 @@ void add_xml_diffs(const Options& options, const Declarations& applied, Json& ch
   constexpr std::string_view kPrefix = "vms.";
   constexpr std::string_view kSuffix = ".domain.xml";
   std::map<std::string, Json*> changed;
+  std::map<std::string, std::string> former_names;  // by the path of the change
   for (Json& change : changes) {
     const std::string path = field(change, "path");
     if (field(change, "op") != "replace" || !path.starts_with(kPrefix)) continue;
     const std::string rest = path.substr(kPrefix.size());
+    if (rest.ends_with(".name")) former_names[rest] = field(change, "before");
     if (rest.ends_with(kSuffix)) changed[rest.substr(0, rest.size() - kSuffix.size())] = &change;
   }
   for (const auto& [name, change] : changed) {
     if (!applied.vms.contains(name)) continue;
-    const ControlReply reply = send_request(options, ExportDomain{name});
+    const auto former = former_names.find(name + ".name");
+    const ControlReply reply =
+        send_request(options, ExportDomain{former == former_names.end() ? name : former->second});
     const auto stored = from_bytes<ExportedDomain>(reply.payload);
     if (reply.code != ReplyCode::done || !stored) continue;
     (*change)["vm"] = name;

@@ -110,9 +110,11 @@ bool ConsoleService::knows_permissions(const Console& open, const LocalView& loc
 bool ConsoleService::may_continue(const Console& open, const LocalView& local) const {
   const ClusterState& state = controller_.state();
   if (!knows_permissions(open, local)) return false;
-  if (authorize(state, open.principal, open.request)) return false;
+  // The console belongs to the VM, whatever its name is by now.
+  const OpenConsole request{vm_name(state, open.screen.vm)};
+  if (authorize(state, open.principal, request)) return false;
   if (open.screen.privileged && open.principal.role() != Role::administrator) return false;
-  return vm_by_name(state, open.request.vm) == open.screen.vm &&
+  return vm_by_name(state, request.vm) == open.screen.vm &&
          state.vms.at(open.screen.vm).holders.contains(open.host);
 }
 

@@ -117,8 +117,11 @@ def volumes(cluster, *options, via="n1"):
 
 def delete_volumes(cluster, *names, via="n1"):
     """Waits until no VM has these volumes, and deletes them."""
-    wait_until(lambda: set(names) <= set(volumes(cluster, "--unused", via=via)), DEADLINE,
-               f"{names} are unused", 0.5)
+    def are_free():
+        listed = {name: one for name, one in volumes(cluster, via=via).items() if name in names}
+        codes = {one["reason"]["code"] for one in listed.values() if one["reason"]}
+        return len(listed) == len(names) and codes <= {"volume_is_base"}
+    wait_until(are_free, DEADLINE, f"no VM has {names}", 0.5)
     cluster.ctl(via, "storage", "delete", *names, "--yes", timeout=DEADLINE)
 
 

@@ -149,7 +149,7 @@ class SiteInjector:
                 vm["state"] == "ok" and _point_time(vm) > since for vm in replicas)):
             return f"the replicas are not current: {plans[standby]}"
         if current is not owner:
-            words = ("failback", PLAN, "--yes") if owner is self._home else ("switchover", PLAN)
+            words = ("failback" if owner is self._home else "switchover", PLAN, "--yes")
             return self._repair(self._home, "site", *words)
         return f"tasks are waiting: {waiting}" if waiting else None
 
@@ -310,7 +310,7 @@ class SiteInjector:
         self._ctl(self._sites.other(self._owner), "site", "test", PLAN)
 
     def _switchover(self, **_):
-        self._ctl(self._owner, "site", "switchover", PLAN)
+        self._ctl(self._owner, "site", "switchover", PLAN, "--yes")
 
     def _failback(self, **_):
         self._ctl(self._home, "site", "failback", PLAN, "--yes")

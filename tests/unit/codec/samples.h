@@ -156,8 +156,22 @@ inline std::vector<Message> sample_volume_messages(const NodeBoot& host, const O
                           .size = 4U << 20,
                           .content = {.seed = {{"user-data", "#cloud-config\n"}}},
                           .may_exist = true};
-  return {sample_of(VolumeCommandEntry{order, 9, "root"}), sample_of(StartVolumeJob{op, host}),
+  const Questions questions{.needs = {{Digest(1), {NeedKind::bridge, "br0"}}},
+                            .images = {{Digest(2), {"/srv/debian.qcow2"}}},
+                            .domains = {"web1"}};
+  const Answers answers{.needs = {{Digest(1), {CheckCause::missing, "no such bridge"}}},
+                        .storages = {{"nfs", {"", {"web1-vda.qcow2"}}}}};
+  return {sample_of(PutQuestions{3, questions}),
+          sample_of(ShareAnswers{Incarnation(7), 3, answers}),
+          sample_of(VolumeCommandEntry{order, 9, "root"}),
+          sample_of(StartVolumeJob{op, host}),
           sample_of(VolumeJobProgressed{op, 40}),
+          sample_of(VolumesSurveyed{{.revision = 7,
+                                     .dependents = {{{"nfs", "base"}, "/srv/top"}},
+                                     .unread = {{"/local/a", "Permission denied"}},
+                                     .unreached = {{"ceph", "timed out"}},
+                                     .stale_files = {{{"nfs", ".b.partial"}, 4096}}},
+                                    {{{"nfs", "top"}, 1U << 30}}}),
           sample_of(VolumeJobEnded{op, VolumeOutcome::unable, 4U << 20, "no such image"}),
           sample_of(PoolChecked{"nfs", {"read-only file system", 1ULL << 40, 1ULL << 39}})};
 }

@@ -1,5 +1,6 @@
 #include "clusterd/ctl/config/rollback.h"
 
+#include "clusterd/config/find_renames.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
@@ -51,6 +52,19 @@ TEST_CASE_METHOD(Versions, "rollback: settings, profiles and the exact XML retur
   after.domain_xml.erase(current.vms.at("a").domain.xml);
   CHECK(after == earlier);
   CHECK(plan().kept.empty());
+}
+
+TEST_CASE_METHOD(Versions, "rollback: a renamed VM gets its name back, but keeps a new disk") {
+  const bool has_new_disk = GENERATE(false, true);
+  current = with_vm(file_disk(has_new_disk ? "/new" : "/old"), 1);
+  current = with_deletions(merge(current, config::declare_rename(current, "a", "b")),
+                           {{ConfigSection::vms, "a"}});
+  const Configuration after = result();
+  CHECK(after.vms.size() == 1);
+  const VmDeclaration& vm = after.vms.at("a");
+  CHECK(domain::read(after.domain_xml.at(vm.domain.xml).text(), "a").problems.empty());
+  CHECK((vm.domain.devices == current.vms.at("b").domain.devices));
+  CHECK((vm == earlier.vms.at("a")) != has_new_disk);
 }
 
 TEST_CASE_METHOD(Versions, "rollback: a disk keeps its source, format and backing chain") {

@@ -2,7 +2,7 @@
 
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"
-#include "clusterd/ctl/config/prune.h"
+#include "clusterd/config/plan_pruning.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "tests/support/catch.h"
@@ -106,18 +106,18 @@ TEST_CASE("prune: standby VMs and plans are kept, and a VM that should run is an
     vm.state = VmStatus::stopped;
     vm.desired = DesiredState::running;
   }
-  CHECK(prune_undeclared(request, stored, status).findings.at(0).notice ==
+  CHECK(config::prune_undeclared(request, stored, status).findings.at(0).notice ==
         notice::ctl_prune_not_stopped);
   CHECK(request.deletions.empty());
 
   for (VmReport& vm : status.vms) vm.desired = DesiredState::stopped;
-  const Pruning pruning = prune_undeclared(request, stored, status);
+  const config::Pruning pruning = config::prune_undeclared(request, stored, status);
   CHECK(pruning.deleted == std::vector<std::string>{"vms.old"});
   CHECK(pruning.findings.at(0).notice == notice::ctl_prune_plans_kept);
   CHECK(request.deletions == std::set<ObjectName>{{ConfigSection::vms, "old"}});
 
   stored.vms["old"].domain.firmware_state = true;
-  CHECK(prune_undeclared(request, stored, status).deleted.empty());
+  CHECK(config::prune_undeclared(request, stored, status).deleted.empty());
 }
 
 }  // namespace selection_test

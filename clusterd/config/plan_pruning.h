@@ -10,7 +10,7 @@
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/config/check.h"
 
-namespace clusterd::ctl {
+namespace clusterd::config {
 
 struct Pruning {
   std::vector<std::string> deleted;  // paths, such as "vms.web1"
@@ -30,4 +30,4 @@ struct Pruning {
 [[nodiscard]] std::optional<Notice> check_stopped_for_pruning(std::set<std::string> vms,
                                                               const StatusReport& status);
 
-}  // namespace clusterd::ctl
+}  // namespace clusterd::config

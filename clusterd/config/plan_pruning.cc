@@ -1,10 +1,10 @@
-#include "clusterd/ctl/config/prune.h"
+#include "clusterd/config/plan_pruning.h"
 
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/ctl_operator.h"
 
-namespace clusterd::ctl {
+namespace clusterd::config {
 namespace {
 
 std::set<std::string> undeclared_names(const Configuration& stored, const Declarations& declared,
@@ -78,4 +78,4 @@ Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& store
   return result;
 }
 
-}  // namespace clusterd::ctl
+}  // namespace clusterd::config

@@ -1,0 +1,207 @@
+#include "clusterd/config/change_plan.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "clusterd/config/drift.h"
+#include "clusterd/config/find_renames.h"
+#include "clusterd/config/generate_domains.h"
+#include "clusterd/config/guest_checks.h"
+#include "clusterd/config/input_limits.h"
+#include "clusterd/config/node_findings.h"
+#include "clusterd/config/plan_conflicts.h"
+#include "clusterd/config/plan_pruning.h"
+#include "clusterd/model/config/sections.h"
+#include "clusterd/notices/change_plan.h"
+#include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/vm_create.h"
+
+namespace clusterd::config {
+namespace {
+
+bool has_plan_error(const std::vector<Finding>& findings) {
+  return std::ranges::count(findings, Severity::error, &Finding::severity) != 0;
+}
+
+void add_plan_findings(std::vector<Finding>& findings, std::vector<Finding> more) {
+  std::ranges::move(more, std::back_inserter(findings));
+}
+
+// Returns why another command's change prevents this one.
+std::vector<Notice> find_conflict(const ChangeIntent& intent, const Configuration& stored,
+                                  ApplyConfiguration& request) {
+  if (stored.vms.contains(intent.new_vm)) return {notice::create_name_in_use(intent.new_vm)};
+  if (!intent.origin || intent.origin->version == stored.version) return {};
+  if (intent.needs_same_version) {
+    return {intent.prune ? notice::ctl_prune_conflict() : notice::ctl_edit_conflict()};
+  }
+  const auto objects = rebase_request(request, *intent.origin, stored, intent.accepts_equal);
+  if (objects.empty()) return {};
+  return {notice::ctl_edit_conflict(), notice::change_overtaken(objects)};
+}
+
+void plan_deletions(ChangePlan& plan, const ChangeIntent& intent, const StatusReport& status) {
+  if (intent.approval) {
+    // A `vm start` does not change the version of the configuration.
+    plan.pruned = intent.approval->pruned;
+    if (auto error = check_stopped_for_pruning(plan.pruned, status)) {
+      plan.findings.push_back({"", std::move(*error)});
+    }
+    return;
+  }
+  // The objects in a file that cannot be read would seem to be missing.
+  if (!intent.prune || intent.is_partial) return;
+  const std::set<ObjectName> given = plan.request.deletions;
+  add_plan_findings(plan.findings, prune_undeclared(plan.request, plan.stored, status).findings);
+  for (const ObjectName& object : plan.request.deletions) {
+    if (object.section == ConfigSection::vms && !given.contains(object)) {
+      plan.pruned.insert(object.name);
+    }
+  }
+}
+
+// Decides which new VMs exist already, and so which VMs may get volumes with data.
+void plan_identities(ChangePlan& plan, const ChangeIntent& intent, const ChangeFacts& facts,
+                     const StorageReport& storage) {
+  if (intent.approval) {
+    plan.reusing = intent.approval->reusing;
+    plan.identities.existing = intent.approval->existing;
+    return;
+  }
+  Declarations& files = plan.request.upsert;
+  plan.identities = assign_identities(files, plan.stored, storage, facts.identity, intent.identity);
+  plan.reusing = plan.identities.adopted;
+  if (intent.reuse_volumes) plan.reusing = object_names(files, ConfigSection::vms);
+  const bool rebuilds = intent.new_vm.empty() && (intent.reuse_volumes || !plan.reusing.empty());
+  plan.request.existed = plan.request.existed || rebuilds;
+}
+
+// Completes the request and plans its volumes. Returns the findings.
+std::vector<Finding> complete_request(ChangePlan& plan, const ChangeIntent& intent,
+                                      const ChangeFacts& facts, const StorageReport& storage) {
+  if (!intent.approval && intent.new_vm.empty()) {
+    auto outdated = check_former_names(plan.request.upsert, plan.stored, intent.identity.fresh);
+    if (!outdated.empty()) return outdated;
+  }
+  plan_identities(plan, intent, facts, storage);
+  std::vector<Finding> findings = plan.identities.findings;
+  Declarations& files = plan.request.upsert;
+  const std::set<ObjectName>& deletions = plan.request.deletions;
+  add_plan_findings(findings, generate_domains(files, plan.stored, storage.hosts, deletions));
+  add_plan_findings(findings, check_adopted_disks(files, plan.identities));
+  std::set<std::string> existing = plan.reusing;
+  for (const IdentityQuestion& question : plan.identities.questions) existing.insert(question.vm);
+  add_plan_findings(findings, check_guests(files, plan.stored, deletions, storage, existing));
+  add_plan_findings(findings, record_first_boot_data(files, plan.stored, intent.accepted_drift));
+  plan.volumes = plan_volumes(files, plan.stored, storage, facts.snapshots, plan.reusing,
+                              plan.identities.existing, findings);
+  add_plan_findings(findings, check_request_size(files));
+  return findings;
+}
+
+ChangePlan draft_plan(const ChangeIntent& intent, const ChangeFacts& facts) {
+  ChangePlan plan{.findings = intent.findings, .request = intent.request, .stored = facts.stored};
+  plan.request.base = facts.stored.version;
+  plan.request.dry_run = false;
+  plan.rejection = find_conflict(intent, facts.stored, plan.request);
+  if (!plan.rejection.empty()) {
+    plan.stage = PlanStage::conflict;
+    return plan;
+  }
+  StorageReport storage = facts.storage;
+  std::vector<Finding> findings = apply_renames(plan.request, plan.stored, storage);
+  if (!has_plan_error(findings)) {
+    plan_deletions(plan, intent, facts.status);
+    add_plan_findings(findings, complete_request(plan, intent, facts, storage));
+  }
+  // The daemon would only add that these VMs have no XML.
+  const bool is_complete = !has_plan_error(findings);
+  add_plan_findings(plan.findings, std::move(findings));
+  if (!is_complete) return plan;
+  plan.drift = find_drift(plan.request.upsert, plan.stored, facts.status);
+  plan.stage = intent.is_partial ? PlanStage::needs_review : PlanStage::needs_nodes;
+  return plan;
+}
+
+void take_node_facts(ChangePlan& plan, const ChangeIntent& intent, const NodeFacts& nodes) {
+  NodeFindings found =
+      node_findings(plan.request, plan.stored, plan.volumes.orders, plan.volumes.kept, nodes);
+  if (!intent.approval) {
+    add_plan_findings(plan.findings, std::move(found.findings));
+    plan.problems = std::move(found.problems);
+    plan.stage = PlanStage::needs_review;
+    return;
+  }
+  // The log repeats the checks of the review, and rejects a removal that is not confirmed.
+  const bool is_done =
+      changed_paths(plan.request, plan.stored).empty() && plan.request.force_vms.empty();
+  plan.stage = is_done ? PlanStage::idle : PlanStage::ready;
+  if (has_plan_error(plan.findings)) plan.stage = PlanStage::invalid;
+}
+
+PlanStage stage_after(const ChangeReview& review, const ChangePlan& plan,
+                      const ChangeIntent& intent) {
+  if (intent.is_partial || has_plan_error(plan.findings)) return PlanStage::invalid;
+  const bool is_rejected = has_plan_error(review.report.validated.findings);
+  const bool is_idle =
+      !review.has_changes && plan.request.force_vms.empty() && intent.accepted_drift.empty();
+  // The rollout notices another version too. Asking again could take long in a busy cluster.
+  if (!is_rejected && !is_idle) return PlanStage::ready;
+  if (review.version != plan.request.base) return PlanStage::outdated;
+  return is_rejected ? PlanStage::invalid : PlanStage::idle;
+}
+
+}  // namespace
+
+NeededFacts facts_needed(const ChangeIntent& intent) {
+  const Declarations& files = intent.request.upsert;
+  const auto has_clone = [](const auto& vm) {
+    return std::ranges::any_of(vm.second.hardware.disks,
+                               [](const auto& disk) { return !disk.second.from.empty(); });
+  };
+  return {.storage = depends_on_stored(files),
+          .snapshots = std::ranges::any_of(files.vms, has_clone),
+          .status = intent.approval
+                        ? !intent.approval->pruned.empty()
+                        : intent.prune || (intent.compares_states && !files.vms.empty()),
+          .identity = !intent.approval};
+}
+
+ChangePlan plan_change(const ChangeIntent& intent, const ChangeFacts& facts,
+                       std::optional<ChangePlan> asking) {
+  ChangePlan plan = asking ? std::move(*asking) : draft_plan(intent, facts);
+  if (plan.stage == PlanStage::needs_nodes && facts.nodes) {
+    plan.questions = {};
+    take_node_facts(plan, intent, *facts.nodes);
+  } else if (plan.stage == PlanStage::needs_nodes) {
+    plan.questions =
+        node_questions(plan.request, plan.stored, plan.volumes.orders, plan.volumes.kept);
+  }
+  if (plan.stage == PlanStage::needs_review && facts.review) {
+    plan.removals = facts.review->report.removals;
+    plan.stage = stage_after(*facts.review, plan, intent);
+  }
+  return plan;
+}
+
+ApplyConfiguration review_request(const ChangePlan& plan) {
+  ApplyConfiguration request = plan.request;
+  request.dry_run = true;
+  request.problems = plan.problems;
+  return request;
+}
+
+std::set<std::string> unconfirmed_removals(const ChangePlan& plan) {
+  std::set<std::string> names;
+  for (const Removal& removal : plan.removals) {
+    if (!plan.request.confirmed_removals.contains(removal.name)) names.insert(removal.name);
+  }
+  return names;
+}
+
+bool shows_difference(const ChangePlan& plan, const ChangeReview& review) {
+  return review.has_changes || !plan.volumes.steps.empty() || !plan.drift.empty();
+}
+
+}  // namespace clusterd::config

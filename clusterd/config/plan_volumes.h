@@ -1,0 +1,33 @@
+// The part of a plan that decides which volume each disk of a VM without XML gets (V13).
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/api/storage_report.h"
+#include "clusterd/model/config/check.h"
+#include "clusterd/model/vm/disk_snapshot.h"
+
+namespace clusterd::config {
+
+struct VolumeWork {
+  std::vector<Notice> steps{};        // one for each volume that a VM gets
+  std::vector<VolumeOrder> orders{};  // for those that are not recorded yet, VM by VM
+  // For those that an earlier attempt has filled. Each has the fingerprint of that attempt.
+  std::vector<VolumeOrder> kept{};
+  Declarations prerequisites{};  // must be stored before the first order is given
+};
+
+// Plans the volumes of the VMs in `files`, which generate_domains() has completed. A disk that is
+// to be filled may instead be a volume that has data only if its VM is in `reusing`. Those of its
+// volumes that are in `existing` are never created. Appends the
+// errors to `findings`.
+[[nodiscard]] VolumeWork plan_volumes(const Declarations& files, const Configuration& stored,
+                                      const StorageReport& storage,
+                                      const std::vector<SnapshotReport>& snapshots,
+                                      const std::set<std::string>& reusing,
+                                      const std::set<VolumeName>& existing,
+                                      std::vector<Finding>& findings);
+
+}  // namespace clusterd::config

@@ -1,0 +1,240 @@
+#include "clusterd/config/rollout.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/config/plan_conflicts.h"
+#include "clusterd/config/plan_waves.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/notices/admin.h"
+#include "clusterd/notices/change_plan.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/volumes.h"
+
+namespace clusterd::config {
+namespace {
+
+constexpr std::size_t kListedFailures = 20;
+
+bool is_rejected_with(const ControlReply& reply, NoticeCode code) {
+  return reply.code == ReplyCode::rejected && !reply.notices.empty() && reply.notices[0] == code;
+}
+
+// One confirmed name can stand for every VM that uses a shared object, and so also for a VM that
+// another command adds.
+bool may_remove_unseen(const ChangePlan& plan) {
+  if (plan.removals.empty()) return false;
+  return std::ranges::any_of(changed_paths(plan.request, plan.stored), [](const auto& path) {
+    return !path.starts_with("vms.") && !path.starts_with("mirrors.");
+  });
+}
+
+}  // namespace
+
+Rollout::Rollout(ChangeIntent intent, const ChangeFacts& facts, ChangePlan plan,
+                 std::size_t parallel)
+    : intent_(std::move(intent)), nodes_(facts.nodes), parallel_(parallel) {
+  // Two commands that each add to what they have read would otherwise count as one.
+  intent_.accepts_equal = !intent_.origin;
+  intent_.needs_same_version = intent_.needs_same_version || may_remove_unseen(plan) ||
+                               (intent_.prune && !plan.removals.empty());
+  intent_.origin = facts.stored;
+  intent_.approval = ChangeIntent::Approval{plan.reusing, plan.pruned, plan.identities.existing};
+  intent_.findings.clear();
+  // Nothing is destroyed for a change that may still fail.
+  is_undivided_ = !plan.removals.empty();
+  is_outdated_ = facts.review && facts.review->version != facts.stored.version;
+  adopt(std::move(plan));
+}
+
+// The identities of the plan must survive a conflict, because volumes are named after them. The
+// VMs and mirrors that it has added are derived again, so that a mirror gets a free minor and port.
+void Rollout::adopt(ChangePlan plan) {
+  const Declarations own = std::move(intent_.request.upsert);
+  intent_.request = plan.request;
+  Declarations& files = intent_.request.upsert;
+  erase_if(files.vms, [&](const auto& vm) { return !own.vms.contains(vm.first); });
+  std::erase_if(files.mirrors, [&](const auto& one) { return !own.mirrors.contains(one.first); });
+  drop_unused_xml(files);
+  std::erase_if(intent_.accepted_drift, [&](const auto& vm) { return !files.vms.contains(vm); });
+  plan_ = std::move(plan);
+  next_order_ = 0;
+  may_have_wave_ = true;
+}
+
+Rollout::Step Rollout::next() {
+  if (!failure_ && !is_complete_) {
+    if (is_outdated_) return Fetch{conflicts_};
+    if (plan_.volumes.prerequisites != Declarations{}) {
+      sent_ = ApplyConfiguration{.base = plan_.request.base, .upsert = plan_.volumes.prerequisites};
+      sent_->confirmed_removals = plan_.request.confirmed_removals;
+      sent_->existed = true;  // the review has checked the heartbeats of the whole request
+      return Store{*sent_};
+    }
+    if (auto order = next_order()) return std::move(*order);
+    if (auto store = next_store()) return std::move(*store);
+  }
+  if (!open_.empty()) return Await{};
+  return Finish{result()};
+}
+
+std::optional<Rollout::Step> Rollout::next_order() {
+  const std::vector<VolumeOrder>& orders = plan_.volumes.orders;
+  while (open_.size() < parallel_ && next_order_ < orders.size()) {
+    const VolumeOrder& order = orders[next_order_++];
+    if (created_.contains(order.volume) || failed_vms_.contains(order.vm)) continue;
+    if (open_.emplace(order.volume, order.vm).second) return Order{order};
+  }
+  return std::nullopt;
+}
+
+// A volume has a record before its order has ended, and also after some failures.
+std::set<std::string> Rollout::waiting_vms() const {
+  std::set<std::string> waiting = failed_vms_;
+  for (const auto& [volume, vm] : open_) waiting.insert(vm);
+  for (const VolumeOrder& order : plan_.volumes.orders) {
+    if (!created_.contains(order.volume)) waiting.insert(order.vm);
+  }
+  std::erase_if(waiting, [&](const auto& vm) { return !plan_.request.upsert.vms.contains(vm); });
+  return waiting;
+}
+
+std::optional<Rollout::Step> Rollout::next_store() {
+  if (!std::exchange(may_have_wave_, false)) return std::nullopt;
+  std::set<std::string> waiting = waiting_vms();
+  if (is_undivided_ && !waiting.empty()) return std::nullopt;
+  auto wave = next_wave(plan_.request, *intent_.origin, std::move(waiting));
+  if (!wave) return std::nullopt;
+  if (!plan_.pruned.empty() && !has_current_status_) return Fetch{};
+  sent_ = std::move(wave);
+  return Store{*sent_};
+}
+
+void Rollout::follow_stored(const ApplyConfiguration& request) {
+  Configuration& seen = *intent_.origin;
+  const std::set<std::string> paths = changed_paths(request, seen);
+  seen = with_deletions(merge(seen, request.upsert), request.deletions);
+  seen.version = plan_.request.base = request.base.next();
+  if (plan_.volumes.prerequisites != Declarations{}) {
+    plan_.volumes.prerequisites = {};
+    prepared_.insert(paths.begin(), paths.end());
+    for (const auto& [name, mirror] : request.upsert.mirrors) mirrors_.insert(name);
+    return;
+  }
+  applied_.insert(paths.begin(), paths.end());
+  // Only new VMs remain after a wave.
+  ChangePlan rest = std::move(plan_);
+  Declarations files;
+  files.vms = rest.request.upsert.vms;
+  files.domain_xml = rest.request.upsert.domain_xml;
+  erase_if(files.vms, [&](const auto& vm) { return request.upsert.vms.contains(vm.first); });
+  is_complete_ = files.vms.empty();
+  rest.request.upsert = std::move(files);
+  rest.request.deletions.clear();
+  adopt(std::move(rest));
+}
+
+void Rollout::count_conflict(const ControlReply& reply) {
+  is_outdated_ = true;
+  if (++conflicts_ > kMaxVersionConflicts) on_failure(reply);
+}
+
+void Rollout::on_stored(const ControlReply& reply) {
+  const ApplyConfiguration request = *std::exchange(sent_, std::nullopt);
+  const bool is_wave = plan_.volumes.prerequisites == Declarations{};
+  has_current_status_ = false;
+  if (reply.code == ReplyCode::done) {
+    conflicts_ = 0;
+    for (const Notice& note : reply.notices) {
+      if (std::ranges::count(notes_, note) == 0) notes_.push_back(note);
+    }
+    follow_stored(request);
+  } else if (is_rejected_with(reply, notice::config_version_conflict)) {
+    count_conflict(reply);
+  } else if (reply.code == ReplyCode::rejected && is_wave &&
+             request.upsert.vms.size() < plan_.request.upsert.vms.size()) {
+    is_undivided_ = true;  // the review has accepted only the whole
+  } else {
+    if (reply.code == ReplyCode::unknown) uncertain_ = changed_paths(request, *intent_.origin);
+    on_failure(reply);
+  }
+}
+
+void Rollout::on_volume(const VolumeName& volume, const ControlReply& reply) {
+  const std::string vm = std::move(open_.extract(volume).mapped());
+  may_have_wave_ = true;
+  has_current_status_ = false;
+  if (reply.code == ReplyCode::done) {
+    created_.insert(volume);
+  } else if (is_rejected_with(reply, notice::volume_recorded)) {
+    // Another command has completed the volume, and a new plan checks its content.
+    count_conflict(reply);
+  } else {
+    failed_vms_.insert(vm);
+    failed_volumes_.push_back(reply);
+  }
+}
+
+void Rollout::on_facts(ChangeFacts facts) {
+  facts.nodes = nodes_;
+  ChangePlan plan = plan_change(intent_, facts);
+  ControlReply rejection{ReplyCode::rejected, plan.rejection};
+  for (const Finding& finding : plan.findings) {
+    if (finding.severity != Severity::error || rejection.notices.size() >= kListedFailures)
+      continue;
+    rejection.notices.push_back(notice::config_finding(finding.path, finding.notice));
+  }
+  if (plan.stage != PlanStage::ready && plan.stage != PlanStage::idle) {
+    return on_failure(rejection);
+  }
+  is_outdated_ = false;
+  has_current_status_ = true;
+  is_complete_ = plan.stage == PlanStage::idle;
+  intent_.origin = std::move(facts.stored);
+  adopt(std::move(plan));
+}
+
+void Rollout::on_failure(const ControlReply& reply) {
+  if (!failure_) failure_ = reply;
+}
+
+ControlReply Rollout::result() const {
+  if (is_complete_) {
+    ControlReply done{ReplyCode::done, {notice::ctl_apply_done(intent_.origin->version.value)}};
+    done.notices.insert(done.notices.end(), notes_.begin(), notes_.end());
+    return done;
+  }
+  ControlReply reply{ReplyCode::rejected};
+  const auto add = [&](const ControlReply& failed) {
+    reply.code = std::max(reply.code, failed.code);
+    for (const Notice& one : failed.notices) {
+      // These two state that nothing was applied.
+      const bool is_wrong = !applied_.empty() &&
+                            (one == notice::ctl_edit_conflict || one == notice::ctl_prune_conflict);
+      if (!is_wrong && std::ranges::count(reply.notices, one) == 0) reply.notices.push_back(one);
+    }
+  };
+  if (failure_) add(*failure_);
+  const std::size_t listed = std::min(failed_volumes_.size(), kListedFailures);
+  for (std::size_t i = 0; i < listed; ++i) add(failed_volumes_[i]);
+  if (listed < failed_volumes_.size()) {
+    reply.notices.push_back(notice::change_more_volumes_failed(failed_volumes_.size() - listed));
+  }
+  std::set<std::string> missing = changed_paths(plan_.request, *intent_.origin);
+  std::erase_if(missing, [&](const std::string& path) { return uncertain_.contains(path); });
+  if (!uncertain_.empty()) reply.notices.push_back(notice::change_maybe_applied(uncertain_));
+  if (!applied_.empty() || prepared_.size() > mirrors_.size()) {
+    std::set<std::string> applied = applied_;
+    applied.insert(prepared_.begin(), prepared_.end());
+    reply.notices.push_back(notice::change_partly_applied(applied, missing));
+  }
+  if (applied_.empty() && uncertain_.empty() && (!created_.empty() || !mirrors_.empty())) {
+    std::vector<std::string> volumes;
+    for (const VolumeName& volume : created_) volumes.push_back(volume.str());
+    reply.notices.push_back(notice::volumes_kept(volumes, mirrors_));
+  }
+  return reply;
+}
+
+}  // namespace clusterd::config

@@ -1,0 +1,189 @@
+#include "clusterd/ctl/config/run_change.h"
+
+#include <utility>
+
+#include "clusterd/base/text.h"
+#include "clusterd/config/rollout.h"
+#include "clusterd/ctl/config/adoption.h"
+#include "clusterd/ctl/config/ask_nodes.h"
+#include "clusterd/ctl/config/plan_output.h"
+#include "clusterd/ctl/core/config_errors.h"
+#include "clusterd/ctl/core/patient_request.h"
+#include "clusterd/ctl/storage/parallel_orders.h"
+#include "clusterd/ctl/vm/snapshot.h"
+#include "clusterd/model/config/finding_limit.h"
+#include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/removals.h"
+
+namespace clusterd::ctl {
+namespace {
+
+using config::PlanStage;
+using config::Rollout;
+
+ControlReply send_patiently(const Options& options, const ControlRequest& request) {
+  return repeat_while_busy(options.timeout, [&] { return send_request(options, request); });
+}
+
+// Replaces `facts` by the reports that `intent` needs. Returns the first reply that has failed.
+ControlReply fetch_facts(const Options& options, const config::ChangeIntent& intent,
+                         config::ChangeFacts& facts) {
+  const config::NeededFacts needed = config::facts_needed(intent);
+  facts = {};
+  ControlReply result;
+  const auto take = [&]<class T>(bool is_needed, T& into, const auto& fetch) {
+    if (!is_needed || result.code != ReplyCode::done) return;
+    result = repeat_while_busy(options.timeout, [&] {
+      std::variant<T, ControlReply> fetched = fetch(options);
+      if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+      into = std::get<T>(std::move(fetched));
+      return ControlReply{};
+    });
+  };
+  take(true, facts.stored, fetch_configuration);
+  take(needed.storage, facts.storage, fetch_storage);
+  SnapshotListReport list;
+  take(needed.snapshots, list, [](const Options& with) { return fetch_snapshots(with, ""); });
+  facts.snapshots = std::move(list.snapshots);
+  take(needed.status, facts.status, fetch_status);
+  take(needed.identity, facts.identity, [&](const Options& with) {
+    return fetch_identity_facts(with, intent.request.upsert, facts.stored, intent.identity);
+  });
+  return result;
+}
+
+ControlReply roll_out(const Options& options, ParallelOrders& orders, Rollout rollout) {
+  for (;;) {
+    const Rollout::Step step = rollout.next();
+    if (const auto* last = std::get_if<Rollout::Finish>(&step)) return last->reply;
+    if (const auto* order = std::get_if<Rollout::Order>(&step)) {
+      orders.start(order->order);
+    } else if (const auto* store = std::get_if<Rollout::Store>(&step)) {
+      rollout.on_stored(send_patiently(options, store->request));
+    } else if (const auto* fetch = std::get_if<Rollout::Fetch>(&step)) {
+      back_off(fetch->conflicts);
+      config::ChangeFacts facts;
+      const ControlReply reply = fetch_facts(options, rollout.intent(), facts);
+      reply.code == ReplyCode::done ? rollout.on_facts(std::move(facts))
+                                    : rollout.on_failure(reply);
+    }
+    const bool waits = std::holds_alternative<Rollout::Await>(step);
+    for (const auto& [volume, reply] : orders.take_ended(waits)) {
+      for (const Notice& result : reply.notices) {
+        if (reply.code == ReplyCode::done && !options.json) print_text(render(result) + "\n");
+      }
+      rollout.on_volume(volume, reply);
+    }
+  }
+}
+
+class ChangeRun {
+ public:
+  ChangeRun(const Options& options, config::ChangeIntent intent,
+            const config::LoadedDeclarations& loaded, const ApplyMode& mode)
+      : options_(options), intent_(std::move(intent)), loaded_(loaded), mode_(mode) {}
+
+  ApplyResult run() {
+    const ControlReply planned = make_plan();
+    const Json findings = report_findings();
+    const bool is_planned = planned.code == ReplyCode::done;
+    if (contains_error(findings) || (is_planned && plan_.stage == PlanStage::invalid)) {
+      return {{ReplyCode::rejected, {notice::ctl_apply_invalid()}}, {{"findings", findings}}};
+    }
+    if (!is_planned) return {planned};
+    if (plan_.stage == PlanStage::conflict) return {{ReplyCode::rejected, plan_.rejection}};
+
+    review_["findings"] = findings;
+    ApplyResult result{{}, plan_json(options_, plan_, review_, mode_.dry_run)};
+    result.differs = config::shows_difference(plan_, *facts_.review);
+    for (const Removal& removal : plan_.removals) result.removals.insert(removal.name);
+    if (!options_.json && !mode_.hides_plan) {
+      print_text(format_plan(result.details, plan_, facts_.review->report, options_.verbose));
+    }
+    if (mode_.dry_run || plan_.stage != PlanStage::ready) return result;
+    if (const auto refusal = confirm_removals()) {
+      return {*refusal, {{"findings", findings}, {"removals", review_.at("removals")}}};
+    }
+    ParallelOrders orders(options_);
+    result.reply = roll_out(
+        options_, orders, Rollout(std::move(intent_), facts_, std::move(plan_), orders.capacity()));
+    if (result.reply.code != ReplyCode::done) result.details = Json::object();
+    return result;
+  }
+
+ private:
+  // Returns the failure that has prevented the final stage, if any.
+  ControlReply make_plan() {
+    for (unsigned conflicts = 0; conflicts <= config::kMaxVersionConflicts; ++conflicts) {
+      back_off(conflicts);
+      plan_ = {.findings = intent_.findings};
+      review_ = Json::object();
+      ControlReply reply = fetch_facts(options_, intent_, facts_);
+      if (reply.code == ReplyCode::done) reply = answer_questions();
+      if (reply.code != ReplyCode::done || plan_.stage != PlanStage::outdated) return reply;
+    }
+    return {ReplyCode::rejected, {notice::ctl_edit_conflict()}};
+  }
+
+  ControlReply answer_questions() {
+    plan_ = config::plan_change(intent_, facts_);
+    if (!mode_.dry_run && !intent_.is_partial &&
+        ask_about_identities(options_, plan_.identities.questions, intent_.identity)) {
+      plan_ = config::plan_change(intent_, facts_);
+    }
+    if (plan_.stage == PlanStage::needs_nodes) {
+      facts_.nodes = ask_nodes(options_, plan_.questions);
+      plan_ = config::plan_change(intent_, facts_, std::move(plan_));
+    }
+    if (plan_.stage != PlanStage::needs_review) return {};
+    const ControlReply reply = send_patiently(options_, config::review_request(plan_));
+    if (reply.code != ReplyCode::done) return reply;
+    review_ = Json::parse(reply.payload);
+    facts_.review = config::ChangeReview{ConfigVersion(review_.at("version").get<std::uint64_t>()),
+                                         !review_.at("changes").empty(),
+                                         read_report<ConfigurationReview>(review_)};
+    plan_ = config::plan_change(intent_, facts_, std::move(plan_));
+    return {};
+  }
+
+  // Returns them as they were printed.
+  Json report_findings() const {
+    Json findings = review_.value("findings", Json::array());
+    for (const auto* own : {&plan_.findings, &plan_.drift}) {
+      for (const Json& finding : json_of(limit_findings(*own))) findings.push_back(finding);
+    }
+    if (mode_.hides_warnings && !intent_.is_partial && !contains_error(findings)) return findings;
+    return print_findings(findings, loaded_, "stored configuration");
+  }
+
+  // It ignores --yes, which a script gives for any change.
+  std::optional<ControlReply> confirm_removals() {
+    std::set<std::string> open = config::unconfirmed_removals(plan_);
+    if (open.empty()) return std::nullopt;
+    Options interactive = options_;
+    interactive.yes = false;
+    if (!ask_to_confirm(interactive, "Remove " + joined(open) + "?")) {
+      return ControlReply{ReplyCode::rejected, {notice::ctl_removals_unconfirmed(open)}};
+    }
+    plan_.request.confirmed_removals.merge(open);
+    return std::nullopt;
+  }
+
+  const Options& options_;
+  config::ChangeIntent intent_;
+  const config::LoadedDeclarations& loaded_;
+  const ApplyMode& mode_;
+  config::ChangeFacts facts_;
+  config::ChangePlan plan_;
+  Json review_;  // as the daemon has sent it, for --json
+};
+
+}  // namespace
+
+ApplyResult run_change(const Options& options, config::ChangeIntent intent,
+                       const config::LoadedDeclarations& loaded, const ApplyMode& mode) {
+  return ChangeRun(options, std::move(intent), loaded, mode).run();
+}
+
+}  // namespace clusterd::ctl
