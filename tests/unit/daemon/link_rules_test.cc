@@ -92,7 +92,7 @@ TEST_CASE("link rules: the guests are counted at every sign of trouble") {
   CHECK(bench.facts().vms == 2);
 }
 
-TEST_CASE("link rules: a node with guests outlasts a ring change, unless a watchdog is armed") {
+TEST_CASE("link rules: a node with guests tolerates a ring change, unless a watchdog is armed") {
   Bench bench;
   CHECK(bench.facts().tolerance == kRingChange);
   CHECK(bench.facts("n3").tolerance == kBrief);
