@@ -55,7 +55,7 @@ ACTING = {
     "token": "create revoke",
     "user": "create revoke",
     "vm": "accept-storage clone console create manage migrate migrate-cancel pause-captures "
-          "release reset-health resize restart start stop unmanage",
+          "release rename reset-health resize restart start stop unmanage",
     "vm snapshot": "create delete revert",
 }
 RUNBOOKS = "/runbooks/"  # these pages and the OpenAPI document are the same in every cluster

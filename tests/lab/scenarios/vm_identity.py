@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# ctest: full timeout=600
 """A VM that reuses a name gets nothing of its predecessor, and a cluster that is rebuilt from files
 without UUIDs keeps its VMs: one that runs, one that is stopped, and one that only a backup has.
 
