@@ -116,6 +116,9 @@ class Redactor::Sink : public SizedSink {
   void hide_members(LiveChanges& changes) {
     for (auto& [key, digest] : changes.settings) digest = stand_in(digest);
   }
+  void hide_members(VmDeclaration& vm) {
+    for (auto& [target, digest] : vm.filled_with) digest = stand_in(digest);
+  }
   void hide_members(Volume& volume) {
     if (volume.pristine) volume.pristine = stand_in(*volume.pristine);
   }

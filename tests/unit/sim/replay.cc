@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/codec/recording.h"
 #include "clusterd/ctl/status/known_secrets.h"
 #include "clusterd/ctl/status/redacted_recording.h"
@@ -119,6 +120,7 @@ std::vector<std::string> failover_with_secrets() {
   ApplyConfiguration apply;
   apply.upsert.vms["seeded"].hardware.cloud_init = {.user_data = "INJECTED-user-data",
                                                     .network_config = "INJECTED-network"};
+  apply.upsert.vms["seeded"].filled_with["seed"] = from_bytes<Digest>("INJECTED").value();
   cluster.request(NodeId(2), apply);
   VolumeCommand create{{.volume = {"shared", "seed"}, .vm = "seeded", .source = "/shared/seed"}};
   create.order.content.seed["user-data"] = "INJECTED-seed";
