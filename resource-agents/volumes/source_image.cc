@@ -50,6 +50,22 @@ Status retry_opening_snapshot(const block::JobContext& context,
   }
 }
 
+// qemu-img exits with 0 if its last flush fails, and Linux reports that failure again only to a
+// descriptor that was open before. So a file is synced through one, and `write` need not flush.
+Status write_durably(const block::DiskImage& target,
+                     const std::function<Status(const char* cache_mode)>& write) {
+  if (target.path.empty()) return write("writeback");
+  Descriptor file;
+  {
+    const block::ActingAs acting(target.user);
+    file.reset(::open(target.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW));
+    if (!file) return system_error("cannot open " + target.path, errno);
+  }
+  if (Status written = write("unsafe"); !written) return written;
+  if (::fsync(file.get()) == 0) return ok_status();
+  return system_error("cannot sync " + target.path, errno);
+}
+
 }  // namespace
 
 SourceImage::SourceImage(const block::JobContext& context, const CheckedImage& checked)
@@ -166,8 +182,10 @@ Status SourceImage::fill(const block::DiskImage& target,
     return !room || context_.cancelled();
   };
   check_room();
-  const Status copied =
-      room ? convert(watched, {"-t", "writeback", "--target-is-zero"}, target, 0, size_) : room;
+  if (!room) return room;
+  const Status copied = write_durably(target, [&](const char* cache_mode) {
+    return convert(watched, {"-t", cache_mode, "--target-is-zero"}, target, 0, size_);
+  });
   if (copied) check_room();
   return room ? copied : room;
 }
@@ -204,7 +222,10 @@ Status SourceImage::convert(const block::JobContext& context, std::vector<std::s
   };
   const auto run = [&]() -> Status {
     const auto copied = block::run_qemu_img(context, target, "convert", arguments, show);
-    return copied ? ok_status() : copied.error();
+    if (!copied) return copied.error();
+    // The last tables of a qcow2 image are written after the exit code has been decided.
+    if (copied.value().find("Failed to flush") == std::string::npos) return ok_status();
+    return Error{"qemu-img convert failed: " + last_lines(copied.value(), 300)};
   };
   Status copied = is_direct && snapshot_ ? retry_opening_snapshot(context, run) : run();
   const Status unchanged = checked_ ? check_image_unchanged(*checked_) : ok_status();

@@ -38,9 +38,10 @@ class SourceImage {
   // Fails if qemu-img does, or if the job is cancelled.
   [[nodiscard]] Status copy(const block::DiskImage& device, std::uint64_t begin,
                             std::uint64_t end) const;
-  // Like copy(), but writes all bytes to a new image. `measure` returns the space of its storage.
-  // Also fails as soon as that has a shortage (describe_shortage()) or cannot be measured, because
-  // a small compressed image can expand until the other VMs of the storage are paused.
+  // Like copy(), but writes all bytes to a new image, and syncs it if it is a file. `measure`
+  // returns the space of its storage. Also fails as soon as that has a shortage
+  // (describe_shortage()) or cannot be measured, because a small compressed image can expand until
+  // the other VMs of the storage are paused.
   [[nodiscard]] Status fill(const block::DiskImage& target,
                             const std::function<Result<FreeSpace>()>& measure) const;
 

@@ -137,6 +137,19 @@ TEST_CASE_METHOD(Bench, "An image is copied only while its storage keeps min_fre
   }
 }
 
+TEST_CASE_METHOD(Bench, "A copy fails if qemu-img cannot write the last table of the new image") {
+  // The new table is empty until qemu-img closes the image. It then still exits with 0.
+  nlohmann::json failing = nlohmann::json::parse(R"({
+      "driver": "blkdebug",
+      "set-state": [{"event": "write_aio", "new_state": 2}],
+      "inject-error": [{"event": "l2_update", "state": 2, "iotype": "write"}]})");
+  failing["image"] = target.image.options.at("file");
+  target.image.options["file"] = failing;
+  const Status copied = fill(open_image());
+  REQUIRE_FALSE(copied);
+  CHECK(copied.error().message.find("Failed to flush") != std::string::npos);
+}
+
 TEST_CASE_METHOD(Bench, "A copy is interrupted when its storage runs short of space") {
   // Each write takes longer than the test may, so the copy cannot end by itself.
   const auto source = open_image();
