@@ -222,10 +222,7 @@ Status SourceImage::convert(const block::JobContext& context, std::vector<std::s
   };
   const auto run = [&]() -> Status {
     const auto copied = block::run_qemu_img(context, target, "convert", arguments, show);
-    if (!copied) return copied.error();
-    // The last tables of a qcow2 image are written after the exit code has been decided.
-    if (copied.value().find("Failed to flush") == std::string::npos) return ok_status();
-    return Error{"qemu-img convert failed: " + last_lines(copied.value(), 300)};
+    return copied ? ok_status() : copied.error();
   };
   Status copied = is_direct && snapshot_ ? retry_opening_snapshot(context, run) : run();
   const Status unchanged = checked_ ? check_image_unchanged(*checked_) : ok_status();

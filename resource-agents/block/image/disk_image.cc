@@ -204,7 +204,9 @@ Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& ima
   const auto succeeded =
       helper::supervise(process, collect, watch_qemu_tool(context, process, "qemu-img " + command));
   if (!succeeded) return succeeded.error();
-  if (succeeded.value()) return output;
+  // The last tables of a qcow2 image are written after the exit code has been decided.
+  const bool has_lost_tables = output.find("qemu-img: Failed to flush") != output.npos;
+  if (succeeded.value() && !has_lost_tables) return output;
   return Error{fmt::format("qemu-img {} failed: {}", command, trimmed(output))};
 }
 
