@@ -224,6 +224,8 @@ Notice failure_of(const ClusterState& state, const VolumeJob& job, const VolumeJ
   std::vector<std::string> nodes;
   for (const NodeId node : job.unable) nodes.push_back(node_name(state, node));
   const Notice failure = notice::volume_job_failed(volume, action, nodes, job.detail);
+  // The result is part of the state, which must equal that of an older daemon.
+  if (state.feature_level < kVolumeSurveyLevel) return failure;
   const std::vector<Notice> spared = spared_nodes(state, job);
   return spared.empty() ? failure : notice::volume_job_spared_nodes(failure, spared);
 }

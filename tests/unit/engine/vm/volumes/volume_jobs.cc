@@ -224,6 +224,18 @@ TEST_CASE_METHOD(Jobs, "volume jobs: at level 3, the log keeps a job open for an
   start(job, "n2");  // as an older coordinator would
 }
 
+TEST_CASE_METHOD(Jobs, "volume jobs: at level 3, a failure names no evacuated node") {
+  state().feature_level = 3;
+  state().config.cluster.conditions.sensor = ConditionPolicy::evacuate;
+  node_state("n2").conditions[{ConditionKind::sensor, "psu"}].phase = ConditionPhase::active;
+  must(PoolChecked{"nfs", {"not mounted"}}, n2);
+  const OpId job = open(creation_of("a"));
+  for (const char* name : {"n1", "n3"}) {
+    must(VolumeJobEnded{start(job, name), VolumeOutcome::unable, 0, "no image"}, node_id(name));
+  }
+  check_result(job, TaskOutcome::failed, notice::volume_job_failed);
+}
+
 TEST_CASE_METHOD(Jobs, "volume jobs: a mirror is filled by its connected primary, never deleted") {
   Mirror& mirror = add_mirror(*this, "m", "n1", "n2");
   state().config.storage["local"].mirrors = MirrorPool{{"n1", "n2"}};
