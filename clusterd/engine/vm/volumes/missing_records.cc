@@ -34,6 +34,17 @@ std::optional<VolumeName> volume_at(const StoragePools& pools, const std::string
   return std::nullopt;
 }
 
+// Before its first recovery point, a new replica may name a file that replication refuses to
+// overwrite. The disks of a storage adapter belong to the storage's own replication.
+bool has_replica_data(const ClusterState& state, const VmId& id) {
+  const std::string* plan = is_away(state, id) ? plan_of(state, id) : nullptr;
+  if (plan == nullptr) return false;
+  const auto declared = state.config.recovery_plans.find(*plan);
+  return declared != state.config.recovery_plans.end() &&
+         declared->second.storage_adapter.empty() &&
+         state.sites.plans.at(*plan).vms.at(id).has_point;
+}
+
 // A declaration alone proves neither that a disk exists, nor that it is the VM's.
 void add_missing_records(const ClusterState& state, const VmId& id, MissingRecords& missing) {
   const VmState& vm = state.vms.at(id);
@@ -52,7 +63,7 @@ void add_missing_records(const ClusterState& state, const VmId& id, MissingRecor
   }
   const DomainFacts* domain = effective_domain(state, vm);
   if (domain == nullptr) return;
-  const bool is_replicated = is_away(state, id);
+  const bool is_replicated = has_replica_data(state, id);
   bool has_data = is_replicated;
   for (const auto& [key, device] : domain->devices) {
     if (!key.starts_with(kDiskKey) || device.writes.empty() || device.shareable) continue;

@@ -15,6 +15,12 @@ constexpr Duration kSurveyInterval{60000};
 constexpr Duration kSurveyTimeout{30000};
 constexpr Duration kSurveyPause{1000};  // between surveys while the state changes
 
+// A survey opens every disk, so all three durations grow with the number of VMs.
+Duration for_size_of(const ClusterState& state, Duration duration) {
+  constexpr std::size_t kVmsPerDuration = 1000;
+  return duration * static_cast<Duration::rep>(1 + state.vms.size() / kVmsPerDuration);
+}
+
 // The first number is the revision.
 std::vector<std::uint64_t> signs_of_change(const ClusterState& state) {
   return {state.volumes.revision, state.volumes.records.size(), state.volumes.jobs.size(),
@@ -39,12 +45,13 @@ void VolumeSurveyor::reconcile(StepContext& context) {
   if (!is_surveying_) {
     const auto waits = [&](const auto& job) { return job.second.revision > signs_.front(); };
     const bool is_urgent = signs_.empty() || std::ranges::any_of(state.volumes.jobs, waits);
-    const Instant due =
-        since_ + (signs_ == signs_of_change(state) ? kSurveyInterval : kSurveyPause);
+    const Duration pause = signs_ == signs_of_change(state) ? kSurveyInterval : kSurveyPause;
+    const Instant due = since_ + for_size_of(state, pause);
     is_urgent || context.now() >= due ? begin(context) : context.wake_at(due);
   }
-  if (is_surveying_ && context.now() < since_ + kSurveyTimeout) {
-    context.wake_at(since_ + kSurveyTimeout);
+  const Instant deadline = since_ + for_size_of(state, kSurveyTimeout);
+  if (is_surveying_ && context.now() < deadline) {
+    context.wake_at(deadline);
   } else if (is_surveying_) {
     // The other nodes need not wait for this one.
     result_ = VolumesSurveyed{{state.volumes.revision, "a storage does not respond"}};

@@ -9,6 +9,7 @@
 #include "clusterd/notices/tasks.h"
 #include "clusterd/notices/volumes.h"
 #include "tests/support/component_bench.h"
+#include "tests/support/plan_records.h"
 #include "tests/support/volume_records.h"
 
 namespace volume_surveys_test {
@@ -218,6 +219,19 @@ TEST_CASE_METHOD(Surveyed, "records: a disk gets one when its VM has run with it
   CHECK(listed({"nfs", "restored"}).record.vm == "web");
 }
 
+TEST_CASE_METHOD(Surveyed, "records: a replica gets one only if replication has written it") {
+  give_disk("/srv/replica");
+  add_standby_plan(*this, {{"web", seconds(1)}});
+  CHECK(missing_records(state()).contains({"nfs", "replica"}));
+  SECTION("it has no recovery point") {
+    state().sites.plans.at("shop").vms.at(vm_id("web")).has_point = false;
+  }
+  SECTION("the storage replicates it") {
+    state().config.recovery_plans.at("shop").storage_adapter = "array";
+  }
+  CHECK(missing_records(state()).empty());
+}
+
 TEST_CASE_METHOD(Surveyed, "records: a restore that has failed leaves one only if it has written") {
   VmRestore& restore = vm_state("web").disks.restore.emplace();
   restore.order.disks["vda"] = {"/srv/copy"};
@@ -292,6 +306,24 @@ TEST_CASE_METHOD(ComponentBench,
   CHECK(only<SurveyVolumes>().revision == state().volumes.revision);
   step(seconds(30));
   CHECK(none<SurveyVolumes>());
+  CHECK_FALSE(only<VolumesSurveyed>().survey.problem.empty());
+}
+
+TEST_CASE_METHOD(ComponentBench, "surveyor: the survey of many VMs may take longer") {
+  VolumeSurveyor surveyor;
+  const auto step = [&](Duration time) {
+    next_step(time);
+    surveyor.reconcile(*this);
+  };
+  cluster.state().feature_level = kVolumeSurveyLevel;
+  add_storage(cluster);
+  for (int i = 0; i < 1000; ++i) cluster.vm("many" + std::to_string(i));
+  cluster.state().settle();
+  step(seconds(1));
+  CHECK_FALSE(none<SurveyVolumes>());
+  step(seconds(59));
+  CHECK(none<VolumesSurveyed>());
+  step(seconds(1));
   CHECK_FALSE(only<VolumesSurveyed>().survey.problem.empty());
 }
 
