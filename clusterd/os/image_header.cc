@@ -15,6 +15,7 @@ namespace {
 constexpr std::size_t kUsualHeaderSize = 4096;
 constexpr std::uint64_t kLargestCluster = 2U << 20;  // the first cluster has the whole header
 constexpr std::uint64_t kLongestBackingName = 1023;
+constexpr std::uint64_t kLongestDataFileName = 4096;  // PATH_MAX
 constexpr std::uint64_t kFormatExtension = 0xe2792aca;
 constexpr std::uint64_t kDataFileExtension = 0x44415441;
 
@@ -64,7 +65,9 @@ std::optional<ImageHeader> read_image_header(const Descriptor& file) {
     const std::uint64_t type = big_endian_at(bytes, at, 4);
     const std::uint64_t size = big_endian_at(bytes, at + 4, 4);
     if (type == kFormatExtension) header.backing_format = bytes.substr(at + 8, size);
-    if (type == kDataFileExtension) header.data_file = bytes.substr(at + 8, size);
+    if (type == kDataFileExtension) {
+      header.data_file = bytes.substr(at + 8, std::min(size, kLongestDataFileName));
+    }
     at += 8 + (size + 7) / 8 * 8;
   }
   return header;

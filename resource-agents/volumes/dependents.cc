@@ -74,7 +74,7 @@ std::optional<DependentFinder::File> DependentFinder::find(const std::string& pa
 }
 
 void DependentFinder::add_volume(const VolumeName& volume, const std::string& path) {
-  names_.insert(volume);
+  paths_[volume] = path;
   const auto file = path.empty() ? std::nullopt : find(path);
   if (!file) return;
   wanted_.emplace(inode_key(file->status), Wanted{volume, path, *file});
@@ -92,12 +92,14 @@ void DependentFinder::match(const std::string& label, const File& file, const st
 }
 
 // QEMU has many ways to name a network disk, and all of them have the name of the image as a word.
-void DependentFinder::match_text(const std::string& label, const std::string& text) {
+void DependentFinder::match_text(const std::string& label, const std::string& text,
+                                 const std::string& except) {
   const std::string padded = "/" + text + "/";
   const auto separates = [&](std::size_t at) {
     return std::string_view("/:@\"=?,").find(padded[at]) != std::string_view::npos;
   };
-  for (const VolumeName& volume : names_) {
+  for (const auto& [volume, path] : paths_) {
+    if (path == except) continue;
     const std::string& name = volume.name;
     for (auto at = padded.find(name); at != std::string::npos; at = padded.find(name, at + 1)) {
       if (separates(at - 1) && separates(at + name.size())) dependents_.try_emplace(volume, label);
@@ -106,6 +108,7 @@ void DependentFinder::match_text(const std::string& label, const std::string& te
 }
 
 std::optional<std::string> DependentFinder::follow(const std::string& label, std::string path) {
+  std::set<std::string> visited;  // a guest can write any header to a raw disk, and so form a loop
   for (int depth = 0; depth < kLongestChain && !path.empty(); ++depth) {
     const std::string image = std::exchange(path, "");
     Descriptor file;
@@ -120,9 +123,10 @@ std::optional<std::string> DependentFinder::follow(const std::string& label, std
       const auto found = link.empty() ? std::nullopt : find(link);
       // The directory may be mounted only on other nodes. QEMU resolves a relative data file in
       // its working directory.
-      if (!found) match_text(label, *name);
+      if (!found) match_text(label, *name, image);
       if (found) match(label, *found, image);
       if (name != &header->backing || header->backing_format == "raw") continue;
+      if (found && !visited.insert(inode_key(found->status)).second) continue;
       if (!found || major(found->status.st_rdev) != kMajorOfDrbd) path = link;
     }
   }

@@ -49,11 +49,11 @@ class DependentFinder {
   // Returns nullopt with the cause in errno.
   [[nodiscard]] std::optional<File> find(const std::string& path) const;
   void match(const std::string& label, const File& file, const std::string& except);
-  void match_text(const std::string& label, const std::string& text);
+  void match_text(const std::string& label, const std::string& text, const std::string& except);
   std::optional<std::string> follow(const std::string& label, std::string path);
 
   StorageUser fallback_;
-  std::set<VolumeName> names_;
+  std::map<VolumeName, std::string> paths_;
   // By the inode or the device number, and by the file's name.
   std::multimap<std::string, Wanted> wanted_;
   std::set<std::string> examined_;

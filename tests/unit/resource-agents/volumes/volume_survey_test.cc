@@ -88,6 +88,10 @@ TEST_CASE_METHOD(Storage, "survey: a volume is not kept by itself, a namesake or
     request.disks[base] = {.has_header = true};
     overlay(top, "top");
   }
+  SECTION("its own backing file is a missing namesake") {
+    overlay(top, "top");
+    overlay(base, local.path + "/gone/base.qcow2");
+  }
   SECTION("another file has its name") {
     Tools::run({"qemu-img", "create", "-qfqcow2", local.path + "/base.qcow2", "5G"});
     overlay(top, "base.qcow2");
