@@ -187,6 +187,10 @@ Status FirmwareStore::follow_rename(VmId vm, const std::string& path, const Firm
       variables_format_of(path) != variables_format_of(file.path)) {
     return ok_status();
   }
+  // A VM that has taken over the marker of an earlier release has kept its location.
+  const auto foreign = is_foreign(vm, file.path);
+  if (!foreign) return foreign.error();
+  if (foreign.value()) return ok_status();
   const auto location = read_location(file.path);
   if (!location) return location.error();
   const auto former = read_stable(file.path);

@@ -199,6 +199,9 @@ void FirmwareTracker::capture(StepContext& context, const Key& key, Followed& fo
   followed.query = context.next_query_id();
   followed.was_limited = std::exchange(followed.limited, false);
   followed.paid_until = std::max(followed.paid_until, context.now()) + kFirmwareInterval;
+  // V17: a restore has written the UEFI variables under the new name, unlike the last run.
+  const bool is_restored = vm.operation && vm.operation->kind == VmOpKind::restore_finish;
+  if (is_restored && !vm.live.domain_name.empty()) followed.paths.clear();
   CaptureFirmware request{
       key.vm, *followed.query, !followed.flushed, followed.paths, domain_name_of(vm), {}, key.set};
   const VmDeclaration* declaration = vm_declaration(state, vm);

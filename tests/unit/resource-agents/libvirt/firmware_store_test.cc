@@ -145,6 +145,19 @@ TEST_CASE("firmware store: variables that are newer than their capture follow a 
   CHECK_FALSE(fs::exists(host.vars));
 }
 
+TEST_CASE("firmware store: a renamed VM leaves the variables of the next VM of its former name") {
+  Host host;
+  const FirmwareFiles files = host.run("own");
+  const std::uint64_t location = files.at(FirmwareKind::uefi).location.value;
+  put(host.vars + ".clusterd-location", std::to_string(location) + "\n");  // of an earlier release
+  const VmId next{*Uuid::parse("00000000-0000-4000-8000-000000000002")};
+  put(host.vars, "vars next");
+  REQUIRE(host.store.capture({next, 2, true, {{FirmwareKind::uefi, host.vars}}}).problem.empty());
+  REQUIRE(host.store.restore(kVm, "shop", kXml, files).ok());
+  CHECK(get(host.path + "/nvram/shop_VARS.fd") == "vars own");
+  CHECK(get(host.vars) == "vars next");
+}
+
 TEST_CASE("firmware store: a qcow2 header does not change the format of raw variables") {
   Host host;
   put(host.vars, "QFI\xfb");

@@ -106,6 +106,19 @@ TEST_CASE_METHOD(Bench, "firmware: a capture from before the stop does not count
   CHECK(only<CaptureFirmware>().active);
 }
 
+TEST_CASE_METHOD(Bench, "firmware: a restore after a rename is captured under the new name") {
+  round();
+  reply("a");
+  const bool is_renamed = GENERATE(false, true);
+  if (is_renamed) web_state().live.domain_name = "former";
+  web_state().operation =
+      VmOperation{.kind = VmOpKind::restore_finish, .executor = cluster.host("n1")};
+  next_step();
+  CHECK_FALSE(tracker.flush(*this, web));
+  CHECK(only<CaptureFirmware>().name == "web");
+  CHECK(only<CaptureFirmware>().paths.empty() == is_renamed);
+}
+
 TEST_CASE_METHOD(Bench, "firmware: a failed capture keeps the content, is shown and is retried") {
   round();
   reply("a");
