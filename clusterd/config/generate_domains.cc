@@ -5,8 +5,8 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/config/guest_network.h"
-#include "clusterd/config/volume_names.h"
 #include "clusterd/config/image_choice.h"
+#include "clusterd/config/volume_names.h"
 #include "clusterd/config/volume_orders.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/generated_domain.h"
@@ -164,6 +164,11 @@ class VmCompletion {
         }
         return {parts->stem, role, tag};
       }
+    }
+    // In a rebuild, the volumes may be in a storage that no node has listed.
+    for (const std::string& former : vm_.renamed_from) {
+      const DefaultVolumeName first{stem_of(former), role, tag};
+      if (identity_of(first, config_.cluster.name, former).str() == hardware_.uuid) return first;
     }
     return {stem_of(name_), role, tag};
   }

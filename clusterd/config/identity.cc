@@ -68,6 +68,18 @@ std::set<std::string> searched_storage(const Configuration& config, const VmDecl
   return names;
 }
 
+// The copies may be all that is left of the VM.
+std::set<std::string> searched_repositories(const Configuration& config, const VmDeclaration& vm) {
+  const BackupPolicy* policy = effective_value(config, vm, &VmPolicy::backup);
+  if (policy == nullptr || !config.repositories.contains(policy->repository)) return {};
+  std::set<std::string> names{policy->repository};
+  const std::string& copies = policy->copy_to.empty()
+                                  ? config.repositories.at(policy->repository).copy_to
+                                  : policy->copy_to;
+  if (config.repositories.contains(copies)) names.insert(copies);
+  return names;
+}
+
 Configuration configuration_after(const Declarations& files, const Configuration& stored) {
   Configuration config = merge(stored, files);
   if (!stored.cluster.name.empty()) config.cluster.name = stored.cluster.name;
@@ -190,9 +202,13 @@ class IdentityAssignment {
     const VmHardware& hardware = config_.vms.at(name).hardware;
     const bool has_named_disks = !hardware.disks.empty() && !has_default_disk(hardware);
     if (const auto doubt = doubt_about(name)) return ask(name, *doubt);
+    const bool has_unread_points = std::ranges::any_of(
+        searched_repositories(config_, config_.vms.at(name)),
+        [&](const std::string& one) { return facts_.unread_repositories.contains(one); });
     // Nothing but a domain could show the UUID of such a VM, and it may be older than the tags.
+    const bool may_be_hidden = has_named_disks || has_unread_points;
     const Uuid named = identity_from_names(config_.cluster.name, name);
-    if (has_named_disks && adopts(name) && !choices_.creates && stored_.vms.empty()) {
+    if (may_be_hidden && adopts(name) && !choices_.creates && stored_.vms.empty()) {
       add(name, notice::identity_assumed(name, named.str()), Severity::warning);
       return adopt(name, named);
     }
@@ -205,7 +221,7 @@ class IdentityAssignment {
     const VmDeclaration& vm = config_.vms.at(name);
     if (has_default_disk(vm.hardware)) {
       for (const std::string& storage : searched_storage(config_, vm)) {
-        const auto problem = listing_problem(storage);
+        const auto problem = listing_problem(storage, stored_.vms.empty() || adopts(name));
         if (problem) return notice::identity_storage_unlisted(name, storage, *problem);
       }
       if (!orphans_.empty()) return notice::identity_maybe_renamed(name, describe(name, orphans_));
@@ -256,8 +272,12 @@ class IdentityAssignment {
     return traces_.of(uuid, all_names_of(name, config_.vms.at(name)));
   }
 
+  // An interrupted adoption has declared mirrors and begun jobs too, but for volumes with data.
   bool is_attempt(const std::string& name, const Uuid& uuid) const {
-    return trace_of(name, uuid).origin() == VolumeOrigin::attempt;
+    const VmTrace trace = trace_of(name, uuid);
+    const auto is_recorded = [](const auto& volume) { return volume.second.is_recorded; };
+    return trace.origin() == VolumeOrigin::attempt &&
+           (!adopts(name) || std::ranges::all_of(trace.volumes, is_recorded));
   }
 
   std::vector<Notice> describe(const std::string& name, const std::set<Uuid>& uuids) const {
@@ -269,9 +289,17 @@ class IdentityAssignment {
   }
 
   // Returns why no node has listed the storage. At an older feature level, no node can, but then
-  // this release has not rebuilt the cluster either.
-  std::optional<std::string> listing_problem(const std::string& storage) const {
+  // this release has not rebuilt the cluster either. In a rebuild, each node of a mirror must have
+  // answered, because the other one may have been installed anew.
+  std::optional<std::string> listing_problem(const std::string& storage, bool is_rebuild) const {
     if (facts_.inquiry.not_asked || facts_.inquiry.nodes.empty()) return std::nullopt;
+    const std::optional<MirrorPool>& mirrors = config_.storage.at(storage).mirrors;
+    for (const auto& [node, answers] : facts_.inquiry.nodes) {
+      if (!is_rebuild || !mirrors || std::ranges::count(mirrors->nodes, node) == 0) continue;
+      const auto own = answers.storages.find(storage);
+      if (own == answers.storages.end()) return node + ": no reply";
+      if (!own->second.problem.empty()) return node + ": " + own->second.problem;
+    }
     std::string problem = "no reply";
     for (const auto& [node, answers] : facts_.inquiry.nodes) {
       const auto found = answers.storages.find(storage);
@@ -310,6 +338,15 @@ class IdentityAssignment {
     has_created_ = true;
     for (const Uuid& uuid : traces_.by_volume(name)) {
       if (!claimed_.contains(uuid) && is_attempt(name, uuid)) return identify(name, uuid);
+    }
+    // The attempt of a renamed VM is an adoption, whose job fails without the user's consent.
+    for (const std::string& former : config_.vms.at(name).renamed_from) {
+      if (choices_.fresh.contains(name) || files_.vms.contains(former)) continue;
+      for (const Uuid& uuid : traces_.by_volume(former)) {
+        if (claimed_.contains(uuid) || !is_attempt(name, uuid)) continue;
+        identify(name, uuid);
+        return assign(name, trace_of(name, uuid));
+      }
     }
     for (std::uint64_t round = 0;; ++round) {
       const Uuid uuid = new_identity(
@@ -403,11 +440,7 @@ IdentitySearch identity_search(const Declarations& files, const Configuration& s
     for (const std::string& storage : searched_storage(*config, vm)) {
       search.questions.storages.try_emplace(storage, StorageQuestion{config->storage.at(storage)});
     }
-    const BackupPolicy* policy = effective_value(*config, vm, &VmPolicy::backup);
-    if (vm.hardware.uuid.empty() && policy != nullptr &&
-        config->repositories.contains(policy->repository)) {
-      search.repositories.insert(policy->repository);
-    }
+    if (vm.hardware.uuid.empty()) search.repositories.merge(searched_repositories(*config, vm));
   }
   return search;
 }

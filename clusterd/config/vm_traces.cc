@@ -31,10 +31,10 @@ VmTraces::VmTraces(const Configuration& config, const Configuration& stored,
     // An adoption that has failed halfway must not turn into a new VM when it is repeated.
     const VolumeOrigin used =
         volume.record.unclaimed ? VolumeOrigin::unknown : VolumeOrigin::deleted;
-    add_volume(volume.name, volume.record.pristine ? VolumeOrigin::attempt : used);
+    add_volume(volume.name, volume.record.pristine ? VolumeOrigin::attempt : used, true);
   }
   const auto add_unrecorded = [&](const VolumeName& volume, VolumeOrigin origin) {
-    if (!recorded.contains(volume)) add_volume(volume, origin);
+    if (!recorded.contains(volume)) add_volume(volume, origin, false);
   };
   for (const std::string& volume : facts.creating) {
     const std::size_t slash = volume.find('/');
@@ -66,9 +66,9 @@ VmTraces::VmTraces(const Configuration& config, const Configuration& stored,
   }
 }
 
-void VmTraces::add_volume(const VolumeName& volume, VolumeOrigin origin) {
+void VmTraces::add_volume(const VolumeName& volume, VolumeOrigin origin, bool is_recorded) {
   const auto parts = DefaultVolumeName::parse(volume.name);
-  if (!parts || !volumes_.emplace(volume, TracedVolume{*parts, origin}).second) return;
+  if (!parts || !volumes_.emplace(volume, TracedVolume{*parts, origin, is_recorded}).second) return;
   by_stem_.emplace(parts->stem, volume);
   by_tag_.emplace(parts->tag, volume);
   tags_.insert(parts->tag);

@@ -21,6 +21,7 @@ enum class VolumeOrigin : std::uint8_t {
 struct TracedVolume {
   DefaultVolumeName parts;
   VolumeOrigin origin = VolumeOrigin::unknown;
+  bool is_recorded = false;  // otherwise, even that of an attempt may turn out to have data
 };
 
 // Everything that belongs to one UUID.
@@ -57,7 +58,7 @@ class VmTraces {
  private:
   using Index = std::multimap<std::string, Uuid>;
 
-  void add_volume(const VolumeName& volume, VolumeOrigin origin);
+  void add_volume(const VolumeName& volume, VolumeOrigin origin, bool is_recorded);
   void add_domain(const std::string& name, const std::string& node, const FoundDomain& domain);
   [[nodiscard]] static std::set<Uuid> look_up(const Index& index, const std::string& name);
 

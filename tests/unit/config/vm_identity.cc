@@ -199,11 +199,50 @@ TEST_CASE_METHOD(Site, "identity: a repeated command continues with its own volu
 
 TEST_CASE_METHOD(Site, "identity: a repeated command continues with its declared mirror") {
   stored.storage = {{"local", {.mirrors = MirrorPool{{"n1", "n2"}}}}};
+  facts.inquiry.nodes.at("n1").storages["local"] = {};
   n2().storages["local"].volumes = {"web-vda-" + tag_of(kOld)};
   CHECK(assign() == only(notice::identity_adopt_or_new));
   stored.mirrors["web-vda-" + tag_of(kOld)] = {.nodes = {"n2", "n1"}, .minor = 100, .port = 7800};
   CHECK(assign().empty());
   CHECK(uuid() == kOld);
+}
+
+TEST_CASE_METHOD(Site, "identity: an interrupted adoption of a mirror can be repeated") {
+  const std::string mirror = "web-vda-" + tag_of(kOld);
+  stored.storage = {{"local", {.mirrors = MirrorPool{{"n1", "n2"}}}}};
+  stored.mirrors[mirror] = {.nodes = {"n1", "n2"}, .minor = 100, .port = 7800};
+  for (auto& [node, answers] : facts.inquiry.nodes) answers.storages["local"].volumes = {mirror};
+  const std::string name = GENERATE("web", "shop");
+  const bool adopts = GENERATE(false, true);
+  if (adopts) choices.adopt = {name};
+  CHECK(assign(vm_with(kKeys + (name == "web" ? "" : ", renamed_from: web"), name)).empty());
+  CHECK(uuid(name) == kOld);
+  CHECK(volume(name) == mirror);
+  CHECK(plan.adopted.contains(name) == adopts);
+}
+
+TEST_CASE_METHOD(Site, "identity: a rebuild does not trust one empty node of a mirror") {
+  stored.storage = {{"local", {.mirrors = MirrorPool{{"n1", "n2"}}}}};
+  facts.inquiry.nodes.at("n1").storages["local"] = {};
+  n2() = {};
+  choices.adopts_all = true;
+  CHECK(assign() == only(notice::identity_uuid_or_new));
+  n2() = facts.inquiry.nodes.at("n1");
+  CHECK(assign().empty());
+}
+
+TEST_CASE_METHOD(Site, "identity: a rebuild assumes the name's UUID if points cannot be read") {
+  const std::string yaml = vm_with(kKeys + ", backup: { repository: vault }");
+  stored.repositories["vault"].copy_to = "offsite";
+  stored.repositories["offsite"] = {};
+  CHECK(identity_search(parse_declarations("text", yaml).declarations, stored).repositories ==
+        std::set<std::string>{"offsite", "vault"});
+  choices.adopts_all = true;
+  CHECK(assign(yaml).empty());
+  CHECK(uuid() != identity_from_names("prod", "web"));
+  facts.unread_repositories = {"offsite"};
+  CHECK(assign(yaml) == only(notice::identity_assumed));
+  CHECK(uuid() == identity_from_names("prod", "web"));
 }
 
 TEST_CASE_METHOD(Site, "identity: a VM never adopts what another one has") {
@@ -252,6 +291,14 @@ TEST_CASE_METHOD(Site, "identity: a renamed VM gets no blank disk in a rebuild")
   CHECK(volume("shop") == file_of(kOld));
   CHECK(volume("shop", "vdb") == file_of(kOld, "web", "vdb"));
   CHECK(files.vms.at("shop").hardware.cloud_init->volume == file_of(kOld, "web", "seed"));
+}
+
+TEST_CASE_METHOD(Site, "identity: a renamed VM has its first name in volumes that were not found") {
+  const Uuid old = GENERATE(new_identity("web", "old"), identity_from_names("prod", "web"));
+  for (auto& [node, answers] : facts.inquiry.nodes) answers.storages["nfs"].problem = "not mounted";
+  choices.adopt = {"shop=" + old.str()};
+  CHECK(assign(vm_with(kKeys + ", renamed_from: [store, web]", "shop")).empty());
+  CHECK(volume("shop") == file_of(old));
 }
 
 TEST_CASE_METHOD(Site, "identity: volumes of other names matter only in a rebuild") {
