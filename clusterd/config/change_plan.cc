@@ -14,6 +14,7 @@
 #include "clusterd/config/plan_pruning.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/change_plan.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/vm_create.h"
 
@@ -198,6 +199,16 @@ std::set<std::string> unconfirmed_removals(const ChangePlan& plan) {
     if (!plan.request.confirmed_removals.contains(removal.name)) names.insert(removal.name);
   }
   return names;
+}
+
+std::optional<Notice> missed_inquiry(const ChangePlan& plan, const ChangeFacts& facts) {
+  // A VM that exists would get a blank disk, and a path could lead to another node's image.
+  std::optional<Notice> cause = facts.identity.inquiry.not_asked;
+  if (!cause && facts.nodes && !facts.nodes->asked.images.empty() && !plan.volumes.orders.empty()) {
+    cause = facts.nodes->report.not_asked;
+  }
+  if (cause && *cause == notice::feature_level_too_low) return std::nullopt;
+  return cause;
 }
 
 bool shows_difference(const ChangePlan& plan, const ChangeReview& review) {

@@ -106,6 +106,11 @@ struct ChangePlan {
 // Returns the names of the removals that the plan's request does not confirm.
 [[nodiscard]] std::set<std::string> unconfirmed_removals(const ChangePlan& plan);
 
+// Returns why the plan must not be executed although it is ready: the nodes could answer its
+// questions about volumes, but have not received them. A dry run only warns of that.
+[[nodiscard]] std::optional<Notice> missed_inquiry(const ChangePlan& plan,
+                                                   const ChangeFacts& facts);
+
 // Returns whether the files differ from the cluster. Precondition: the plan is idle or ready.
 [[nodiscard]] bool shows_difference(const ChangePlan& plan, const ChangeReview& review);
 

@@ -114,7 +114,7 @@ VolumeWork plan_volumes(const Declarations& files, const Configuration& stored,
         if (auto error = take_recorded(std::move(order), *known, reuses, work)) {
           findings.push_back({path, std::move(*error)});
         }
-      } else if (!unusable && !existing.contains(order.volume)) {
+      } else if (!unusable && !(reuses && existing.contains(order.volume))) {
         order_unrecorded(std::move(order), reuses, work);
       } else if (reuses) {
         // The volume must exist: the nodes have found it, or a rebuilt cluster lacks its snapshot.

@@ -211,7 +211,8 @@ void Daemon::consume(Event event) {
     }
     // The daemon exits if its queue of unsent group messages overflows, so operator commands may
     // use only a quarter of it.
-    if (kind == RequestKind::change && driver_->unsent() > Outbox::kMaxWaiting / 4) {
+    const bool is_sent = kind == RequestKind::change || kind == RequestKind::inquiry;
+    if (is_sent && driver_->unsent() > Outbox::kMaxWaiting / 4) {
       metrics_->count_rejected("local_client", "too_many_requests");
       return control_->reply(request->client,
                              {ReplyCode::unavailable, {notice::control_outbox_full()}});

@@ -7,6 +7,9 @@ namespace clusterd::notice {
 
 CLUSTERD_NOTICE(change_overtaken, (objects),
                 "Another command has changed {objects} in the meantime");
+CLUSTERD_NOTICE(change_nodes_not_asked, (cause),
+                "Nothing was changed, because the nodes could not be asked which VMs, volumes and "
+                "images exist: {cause}");
 CLUSTERD_NOTICE(change_partly_applied, (applied, missing),
                 "Applied: {applied}.{missing:? Not applied: %.} Complete volumes are kept. Run the "
                 "command again to apply the rest");

@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "tests/sim/devices.h"
+#include "tests/sim/readiness.h"
 #include "tests/sim/volumes.h"
 
 namespace clusterd::sim {
@@ -15,6 +16,17 @@ constexpr std::uint32_t kVmsWithVolumes = 2;  // few, so that the commands meet
 
 bool draws_volumes(std::uint64_t seed) {
   return Prng(seed ^ 0x766f6c756d6573).chance(250);
+}
+
+// The questions of a plan (R44) must not disturb the log or the checks of the declared VMs.
+void ask_nodes_about_volumes(SimCluster& cluster, Prng& prng) {
+  const std::vector<NodeId> active = cluster.active_nodes();
+  if (active.empty()) return;
+  Questions questions{.needs = {{Digest(1), {NeedKind::bridge, kSimBridge}}},
+                      .images = {{Digest(1), {"/root/debian.qcow2"}}},
+                      .domains = {"new"}};
+  questions.storages[kVolumeStorage].pool.directory = kVolumeDirectory;
+  cluster.send(active[prng.below(active.size())], AskNodes{std::move(questions)});
 }
 
 }  // namespace
@@ -68,7 +80,9 @@ void VolumeWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
   const SimTime mean = std::chrono::seconds(4 << prng.below(3));
   for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * mean)) < end;) {
     schedule.add(at, "command_volume", prng.next(), [this](Prng& own) {
-      if (!quiet_) act(own);
+      if (quiet_) return;
+      act(own);
+      if (own.chance(300)) ask_nodes_about_volumes(cluster_, own);
     });
   }
 }

@@ -12,6 +12,7 @@
 #include "clusterd/ctl/storage/parallel_orders.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/model/config/finding_limit.h"
+#include "clusterd/notices/change_plan.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/removals.h"
@@ -102,6 +103,9 @@ class ChangeRun {
       print_text(format_plan(result.details, plan_, facts_.review->report, options_.verbose));
     }
     if (mode_.dry_run || plan_.stage != PlanStage::ready) return result;
+    if (const auto cause = config::missed_inquiry(plan_, facts_)) {
+      return {{ReplyCode::unavailable, {notice::change_nodes_not_asked(*cause)}}};
+    }
     if (const auto refusal = confirm_removals()) {
       return {*refusal, {{"findings", findings}, {"removals", review_.at("removals")}}};
     }

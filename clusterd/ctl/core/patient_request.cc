@@ -7,6 +7,7 @@
 
 #include "clusterd/notices/audit.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/notices/inquiry.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/volumes.h"
 
@@ -19,7 +20,8 @@ bool is_refused_as_busy(const ControlReply& reply) {
   const Notice& cause = reply.notices.front();
   return cause == notice::volume_too_many_jobs || cause == notice::request_contended ||
          cause == notice::control_too_many_connections || cause == notice::control_outbox_full ||
-         cause == notice::control_buffers_full || cause == notice::audit_busy;
+         cause == notice::control_buffers_full || cause == notice::audit_busy ||
+         cause == notice::inquiry_too_many;
 }
 
 }  // namespace

@@ -1,9 +1,12 @@
 // Tests the plan of a change. rollout.cc tests its execution.
 #include "clusterd/config/change_plan.h"
 
+#include "clusterd/config/volume_names.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/change_plan.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/guest.h"
+#include "clusterd/notices/inquiry.h"
 #include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/storage_config.h"
 #include "clusterd/notices/vm_create.h"
@@ -158,6 +161,80 @@ TEST_CASE_METHOD(Plans, "change plan: a review of another version is trusted onl
   CHECK(stage(intent_for_vms(small_vm("db", "start_after: x"))) == PlanStage::outdated);
 }
 
+TEST_CASE_METHOD(Plans, "change plan: what no node has stops a new VM, but not a rebuild") {
+  ChangeIntent intent = intent_for_vms(small_vm("db", "networks: { eth0: { bridge: br9 } }"));
+  intent.reuse_volumes = GENERATE(true, false);
+  ChangeFacts known = facts();
+  config::NodeFacts nodes{plan_change(intent, known).questions};
+  for (const auto& [name, node] : stored().nodes) {
+    for (const auto& [key, need] : nodes.asked.needs) {
+      nodes.report.nodes[name].needs[key] = {need.kind == NeedKind::bridge ? CheckCause::missing
+                                                                           : CheckCause::none};
+    }
+  }
+  known.nodes = nodes;
+  const ChangePlan made = plan(intent, known);
+  CHECK(made.stage == (intent.reuse_volumes ? PlanStage::ready : PlanStage::invalid));
+  CHECK(review_request(made).problems.at(0).vms == Names{"db"});
+  CHECK(made.request.problems.empty());
+}
+
+TEST_CASE_METHOD(Plans, "change plan: a shared address stops a new VM, but not a rebuild") {
+  const std::string keys =
+      "cloud_init: {}, networks: { eth0: { bridge: br0, address: [192.0.2.5/24] } }";
+  ChangeIntent intent = intent_for_vms(small_vm("a", keys) + small_vm("b", keys));
+  check_error(intent, notice::guest_address_in_use);
+  intent.reuse_volumes = true;
+  CHECK(plan(intent).stage == PlanStage::ready);
+}
+
+TEST_CASE_METHOD(Plans, "change plan: no volume is ordered after questions that were lost") {
+  const Notice lost = notice::inquiry_without_quorum();
+  const Notice old = notice::feature_level_too_low(4, 3, Names{"n1"}, Names{});
+  ChangeFacts known = facts();
+  const ChangePlan made = plan(vm_with(kFromImage), known);
+  std::optional<Notice>& images = known.nodes.value().report.not_asked;
+  images.reset();
+  CHECK_FALSE(missed_inquiry(made, known));
+  std::optional<Notice>& cause = GENERATE(true, false) ? images : known.identity.inquiry.not_asked;
+  cause = lost;
+  CHECK(missed_inquiry(made, known) == lost);
+  cause = old;
+  CHECK_FALSE(missed_inquiry(made, known));
+  cause.reset();
+  images = lost;
+  CHECK_FALSE(missed_inquiry(ChangePlan{}, known));
+}
+
+TEST_CASE_METHOD(Plans, "change plan: a volume that the nodes have found is adopted, not created") {
+  const std::string file = "db-vda-" + config::tag_of(config::new_identity("db", "old")) + ".qcow2";
+  ChangeFacts found = facts();
+  found.identity.inquiry.nodes["n1"] = {.storages = {{"nfs", {"", {file}}}},
+                                        .has_all_domains = true};
+  ChangeIntent intent = vm_with("vda: { size: 1GiB }");
+  const ChangePlan asking = plan_change(intent, found);
+  CHECK(asking.stage == PlanStage::invalid);
+  CHECK(asking.identities.questions.size() == 1);
+
+  intent.identity.adopt = {"db"};
+  const ChangePlan made = plan(intent, found);
+  CHECK(made.stage == PlanStage::ready);
+  CHECK(made.request.existed);
+  const VolumeOrder& order = made.volumes.orders.at(0);
+  CHECK(order.volume.name == file);
+  CHECK((order.may_exist && order.size == 0 && order.content.is_empty()));
+}
+
+TEST_CASE_METHOD(Plans, "change plan: the volume of an adopted VM is not given to another VM") {
+  const Declarations files = plan(vm_with(kFromImage)).request.upsert;
+  const std::set<VolumeName> existing{VolumeName{"nfs", "data"}};
+  std::vector<Finding> findings;
+  const config::VolumeWork work =
+      config::plan_volumes(files, stored(), {}, {}, Names{"other"}, existing, findings);
+  CHECK(findings.empty());
+  CHECK_FALSE(work.orders.at(0).may_exist);
+}
+
 TEST_CASE_METHOD(Plans, "change plan: a VM gets another VM's volume only on request") {
   use_volume();
   check_error(vm_with(kFromImage), notice::config_volume_used_before);
@@ -245,6 +322,20 @@ TEST_CASE_METHOD(Plans, "change plan: a prune names what it destroys, and needs 
   intent.prune = intent.is_partial = GENERATE(true, false);
   CHECK(plan(intent).request.deletions.empty());
   check_error(pruning(small_vm("old", "state: stopped")), notice::ctl_prune_not_stopped);
+}
+
+TEST_CASE_METHOD(Plans, "change plan: a prune deletes nothing for a part of the files") {
+  apply_planned(*this, intent_for_vms(small_vm("db") + small_vm("old", "state: stopped")));
+  ChangeIntent intent = pruning(small_vm("db"));
+  SECTION("they lack a node") {
+    intent.request.upsert.nodes.erase("n3");
+    check_error(intent, notice::ctl_prune_incomplete);
+  }
+  SECTION("they have no VM") {
+    vm_state("db").commanded = DesiredState::stopped;
+    intent.request.upsert.vms = {};
+  }
+  CHECK(plan(intent).request.deletions.empty());
 }
 
 TEST_CASE_METHOD(Plans, "change plan: a renamed VM keeps its volumes, and is not pruned") {

@@ -226,6 +226,7 @@ TEST_CASE_METHOD(Planning, "node findings: an image must exist and fit, unless i
   CHECK(found() == Lines{"vms.web.disks.vda.image image_missing"});
   orders[0].may_exist = true;
   CHECK(found() == Lines{"vms.web.disks.vda.image image_missing?"});
+  CHECK((orders[0].fingerprint.is_set() && !orders[0].fingerprint.matches(kFile)));
 }
 
 TEST_CASE_METHOD(Planning, "node findings: a volume of an earlier attempt has the same image") {
