@@ -173,8 +173,12 @@ class IdentityAssignment {
 
   // Returns false if nothing exists that the VM could be.
   bool follow_traces(const std::string& name) {
-    const auto [candidates, is_shared] = candidates_for(name);
+    auto [candidates, is_shared] = candidates_for(name);
     offered_.insert(candidates.begin(), candidates.end());
+    // Another cluster may share the storage or the repository, and run a VM of the same name.
+    const auto is_foreign = [&](const Uuid& uuid) { return may_be_foreign(name, uuid); };
+    const bool has_only_foreign = std::ranges::all_of(candidates, is_foreign);
+    if (!has_only_foreign && adopts(name)) std::erase_if(candidates, is_foreign);
     if (choices_.fresh.contains(name)) {
       create(name);
       return true;
@@ -190,7 +194,7 @@ class IdentityAssignment {
       create(name);
     } else if (!is_clear) {
       ask(name, notice::identity_ambiguous(name, shown));
-    } else if (adopts(name)) {
+    } else if (has_only_foreign ? adoptions_.contains(name) : adopts(name)) {
       adopt(name, *candidates.begin());
     } else {
       ask(name, notice::identity_found(name, shown), *candidates.begin());
@@ -272,6 +276,14 @@ class IdentityAssignment {
     return traces_.of(uuid, all_names_of(name, config_.vms.at(name)));
   }
 
+  bool may_be_foreign(const std::string& name, const Uuid& uuid) const {
+    const VmTrace trace = trace_of(name, uuid);
+    if (!trace.nodes.empty() || trace.origin() != VolumeOrigin::unknown) return false;
+    return std::ranges::none_of(all_names_of(name, config_.vms.at(name)), [&](const auto& one) {
+      return is_identity_by(config_.cluster.name, one, uuid);
+    });
+  }
+
   // An interrupted adoption has declared mirrors and begun jobs too, but for volumes with data.
   bool is_attempt(const std::string& name, const Uuid& uuid) const {
     const VmTrace trace = trace_of(name, uuid);
@@ -349,8 +361,8 @@ class IdentityAssignment {
       }
     }
     for (std::uint64_t round = 0;; ++round) {
-      const Uuid uuid = new_identity(
-          name, fmt::format("{}/{}/{}", facts_.cluster_id, stored_.version.value, round));
+      const std::string seed = fmt::format("{}/{}", facts_.cluster_id, round);
+      const Uuid uuid = new_identity(config_.cluster.name, name, seed, stored_.version.value);
       if (claimed_tags_.contains(tag_of(uuid)) || traces_.has_tag(uuid)) continue;
       return identify(name, uuid);
     }

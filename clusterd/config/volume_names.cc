@@ -15,6 +15,7 @@ namespace {
 
 constexpr std::size_t kStemLength = 40;  // bytes, so that the whole is a valid name
 constexpr std::size_t kTagLength = 8;
+constexpr std::size_t kNumberLength = 5;  // the other digits of a tag identify the cluster
 
 // Returns a name-based UUID of version 8 (RFC 9562, appendix B.2), without a namespace.
 Uuid hashed_uuid(const std::string& name) {
@@ -31,6 +32,11 @@ Uuid hashed_uuid(const std::string& name) {
 Uuid tagged_uuid(const std::string& stem, const std::string& tag) {
   const std::string rest = hashed_uuid("clusterd-vm/" + stem + "/" + tag).str().substr(kTagLength);
   return with_identity_mark(Uuid::parse(tag + rest).value());
+}
+
+std::string tag_in_cluster(const std::string& cluster, const std::string& number) {
+  const std::string check = hashed_uuid("clusterd-tag/" + cluster + "/" + number).str();
+  return number + check.substr(0, kTagLength - kNumberLength);
 }
 
 }  // namespace
@@ -54,12 +60,22 @@ std::string tag_of(const Uuid& uuid) {
   return uuid.str().substr(0, kTagLength);
 }
 
-Uuid new_identity(const std::string& vm, const std::string& seed) {
-  return tagged_uuid(stem_of(vm), tag_of(hashed_uuid(seed + "/" + vm)));
+Uuid new_identity(const std::string& cluster, const std::string& vm, const std::string& seed,
+                  std::uint64_t serial) {
+  const std::uint64_t first = std::stoull(tag_of(hashed_uuid(seed + "/" + vm)), nullptr, 16);
+  const std::string digits = fmt::format("{:016x}", first + serial);
+  const std::string number = digits.substr(digits.size() - kNumberLength);
+  return tagged_uuid(stem_of(vm), tag_in_cluster(cluster, number));
 }
 
 Uuid identity_from_names(const std::string& cluster, const std::string& vm) {
   return hashed_uuid("clusterd/" + cluster + "/" + vm);
+}
+
+bool is_identity_by(const std::string& cluster, const std::string& vm, const Uuid& uuid) {
+  const std::string tag = tag_of(uuid);
+  return tag == tag_in_cluster(cluster, tag.substr(0, kNumberLength)) ||
+         uuid == identity_from_names(cluster, vm);
 }
 
 Uuid identity_of(const DefaultVolumeName& volume, const std::string& cluster,

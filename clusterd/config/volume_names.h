@@ -2,6 +2,7 @@
 // (protocol rule V16). Stored volumes depend on it, so it must never change.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 
@@ -25,14 +26,21 @@ struct DefaultVolumeName {
 [[nodiscard]] std::string stem_of(const std::string& vm);
 [[nodiscard]] std::string tag_of(const Uuid& uuid);
 
-// Returns the UUID for a new VM. Its tag depends on `seed`, and the rest only on `vm` and the tag.
-[[nodiscard]] Uuid new_identity(const std::string& vm, const std::string& seed);
+// Returns the UUID for a new VM. Its tag depends on all arguments, and differs for a million
+// consecutive values of `serial`. The rest depends only on `vm` and the tag.
+[[nodiscard]] Uuid new_identity(const std::string& cluster, const std::string& vm,
+                                const std::string& seed, std::uint64_t serial = 0);
 
 // Returns the UUID that releases up to feature level 3 gave to each VM of this name.
 [[nodiscard]] Uuid identity_from_names(const std::string& cluster, const std::string& vm);
 
-// Returns the UUID of the VM for which the volume was named, if one of the two functions above has
-// chosen it. `vm` matters only if the stem is the beginning of that name.
+// Returns whether a cluster of this name has chosen the UUID with one of the two functions above.
+// One in 4,096 other UUIDs passes too.
+[[nodiscard]] bool is_identity_by(const std::string& cluster, const std::string& vm,
+                                  const Uuid& uuid);
+
+// Returns the UUID of the VM for which the volume was named, if a cluster has chosen it.
+// `vm` matters only if the stem is the beginning of that name.
 [[nodiscard]] Uuid identity_of(const DefaultVolumeName& volume, const std::string& cluster,
                                const std::string& vm);
 

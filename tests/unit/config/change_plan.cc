@@ -207,7 +207,8 @@ TEST_CASE_METHOD(Plans, "change plan: no volume is ordered after questions that 
 }
 
 TEST_CASE_METHOD(Plans, "change plan: a volume that the nodes have found is adopted, not created") {
-  const std::string file = "db-vda-" + config::tag_of(config::new_identity("db", "old")) + ".qcow2";
+  const std::string file =
+      "db-vda-" + config::tag_of(config::new_identity("prod", "db", "old")) + ".qcow2";
   ChangeFacts found = facts();
   found.identity.inquiry.nodes["n1"] = {.storages = {{"nfs", {"", {file}}}},
                                         .has_all_domains = true};

@@ -20,8 +20,8 @@ namespace {
 using Codes = std::vector<std::string>;
 
 const std::string kKeys = "memory: 1GiB, disks: { vda: { size: 1GiB } }";
-const Uuid kOld = new_identity("web", "old");
-const Uuid kOlder = new_identity("web", "older");
+const Uuid kOld = new_identity("prod", "web", "old");
+const Uuid kOlder = new_identity("prod", "web", "older");
 
 std::string vm_with(const std::string& keys = kKeys, const std::string& name = "web") {
   return "vms: { " + name + ": { " + keys + " } }";
@@ -136,8 +136,26 @@ TEST_CASE_METHOD(Site, "identity: a deleted VM returns only on request") {
   CHECK(volume() == file_of(kOld));
 }
 
+TEST_CASE_METHOD(Site, "identity: --reuse-volumes takes no VM of another cluster") {
+  const Uuid other = GENERATE(new_identity("test", "web", "a"), identity_from_names("test", "web"));
+  put_file(file_of(other));
+  choices.adopts_all = true;
+  CHECK(assign() == only(notice::identity_adopt_or_new));
+  CHECK(plan.adopted.empty());
+  SECTION("this cluster's VM of that name is taken") {
+    put_file(file_of(kOld));
+    CHECK(assign().empty());
+    CHECK(volume() == file_of(kOld));
+  }
+  SECTION("--adopt takes it, as the cluster may have a new name") {
+    choices.adopt = {"web"};
+    CHECK(assign().empty());
+    CHECK(volume() == file_of(other));
+  }
+}
+
 TEST_CASE_METHOD(Site, "identity: an unknown domain, volume or backup needs a decision") {
-  const Uuid old = GENERATE(new_identity("web", "old"), identity_from_names("prod", "web"));
+  const Uuid old = GENERATE(new_identity("prod", "web", "old"), identity_from_names("prod", "web"));
   SECTION("a volume") {
     put_file(file_of(old));
   }
@@ -294,7 +312,7 @@ TEST_CASE_METHOD(Site, "identity: a renamed VM gets no blank disk in a rebuild")
 }
 
 TEST_CASE_METHOD(Site, "identity: a renamed VM has its first name in volumes that were not found") {
-  const Uuid old = GENERATE(new_identity("web", "old"), identity_from_names("prod", "web"));
+  const Uuid old = GENERATE(new_identity("prod", "web", "old"), identity_from_names("prod", "web"));
   for (auto& [node, answers] : facts.inquiry.nodes) answers.storages["nfs"].problem = "not mounted";
   choices.adopt = {"shop=" + old.str()};
   CHECK(assign(vm_with(kKeys + ", renamed_from: [store, web]", "shop")).empty());
