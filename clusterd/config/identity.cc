@@ -302,7 +302,7 @@ class IdentityAssignment {
 
   // Returns why no node has listed the storage. At an older feature level, no node can, but then
   // this release has not rebuilt the cluster either. In a rebuild, each node of a mirror must have
-  // answered, because the other one may have been installed anew.
+  // answered, because the other one may have been installed again.
   std::optional<std::string> listing_problem(const std::string& storage, bool is_rebuild) const {
     if (facts_.inquiry.not_asked || facts_.inquiry.nodes.empty()) return std::nullopt;
     const std::optional<MirrorPool>& mirrors = config_.storage.at(storage).mirrors;

@@ -85,9 +85,10 @@ def document_with(path, value, name):
 def rejected_by_loader(documents):
     """Returns the indexes of the documents that have an error of the loader."""
     rejected = set()
-    for first in range(0, len(documents), 1000):
+    batch = 25  # the loader shows 100 errors, and a document can have several
+    for first in range(0, len(documents), batch):
         with tempfile.TemporaryDirectory() as folder:
-            for index, document in enumerate(documents[first:first + 1000], first):
+            for index, document in enumerate(documents[first:first + batch], first):
                 with open(f"{folder}/{index}.yaml", "w", encoding="utf-8") as file:
                     file.write(json.dumps(document).replace(": {", ": {\n", 1))
             result = clusterctl("--json", "config", "check", "--skip-agents", "-f", folder)

@@ -11,6 +11,7 @@
 #include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/model/feature_level.h"
 #include "clusterd/notices/config_check.h"
+#include "clusterd/notices/fault_tolerance.h"
 #include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
@@ -35,6 +36,9 @@ std::vector<Finding> findings_of_first_apply(const Declarations& declared) {
   change.upsert = declared;
   change.existed = true;  // only the cluster knows what is new
   std::vector<Finding> findings = validate_change(state, change).findings;
+  std::erase_if(findings, [](const Finding& finding) {  // only the cluster knows its hosts
+    return finding.notice == notice::config_fault_tolerance_needs_qemu;
+  });
   // The limits of a request have no position, and would only repeat a more precise error.
   if (first_error(findings) != nullptr) return findings;
   if (auto invalid = validate(ApplyConfiguration{{}, declared})) {

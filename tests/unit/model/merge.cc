@@ -10,7 +10,7 @@ using namespace clusterd;
 TEST_CASE("merge: the summary of a change names at most eight objects") {
   Configuration before;
   before.profiles["small"].priority = 5;
-  before.vms["web"];
+  before.vms["web"].domain.uuid.uuid.bytes[0] = 1;
   Configuration after = before;
   CHECK(summarize_changes(before, after) == notice::config_unchanged);
   after.profiles["small"].priority = 6;
