@@ -147,9 +147,10 @@ function(clusterd_seeds_tests)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/*/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   add_test(NAME sim.task_pairs COMMAND clusterd-sim --task-pairs)
-  set_tests_properties(sim.seeds sim.revert_unlogged sim.scenarios_without_luck
-    sim.left_disarmed sim.task_pairs
+  set_tests_properties(sim.seeds sim.revert_unlogged sim.left_disarmed
     PROPERTIES LABELS sim TIMEOUT 1200 COST 300)
+  set_tests_properties(sim.scenarios_without_luck sim.task_pairs
+    PROPERTIES LABELS full TIMEOUT 1200)
 endfunction()
 
 function(clusterd_lint_tests)
@@ -169,7 +170,7 @@ function(clusterd_lint_tests)
   set(standard ${CMAKE_SOURCE_DIR}/tests/lint/standard.py)
   add_test(NAME lint.standard COMMAND ${standard} --skip=clang_tidy --jobs=1)
   add_test(NAME lint.standard_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/lint/standard_selftest.py)
-  add_test(NAME lint.clang_tidy_recent COMMAND ${standard} --only=clang_tidy --recent=8 --jobs=1)
+  add_test(NAME lint.clang_tidy_recent COMMAND ${standard} --only=clang_tidy --recent=4 --jobs=1)
   add_test(NAME lint.clang_tidy_all COMMAND ${standard} --only=clang_tidy)
   set_tests_properties(lint.standard lint.standard_selftest
     PROPERTIES LABELS lint TIMEOUT 300 SKIP_RETURN_CODE 77)
@@ -180,7 +181,8 @@ function(clusterd_lint_tests)
   # Alert rules, metrics, runbooks and dashboards.
   add_test(NAME lint.alerts COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py)
   add_test(NAME lint.alerts_selftest COMMAND ${CMAKE_SOURCE_DIR}/tests/alerts/check.py --selftest)
-  set_tests_properties(lint.alerts lint.alerts_selftest PROPERTIES LABELS lint TIMEOUT 300)
+  set_tests_properties(lint.alerts PROPERTIES LABELS lint TIMEOUT 300)
+  set_tests_properties(lint.alerts_selftest PROPERTIES LABELS full TIMEOUT 300)
   add_test(NAME lint.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
   add_test(NAME lint.report COMMAND ${CMAKE_SOURCE_DIR}/tests/report --check)
   add_test(NAME lint.build_progress COMMAND ${CMAKE_SOURCE_DIR}/tests/build_progress --selftest)

@@ -32,6 +32,7 @@ struct VolumeKeys {
 template <class Hardware>
 auto volume_keys(Hardware& hardware) {
   std::vector<VolumeKeys<std::remove_reference_t<decltype((hardware.uuid))>>> keys;
+  keys.reserve(hardware.disks.size() + 1);
   for (auto& [target, disk] : hardware.disks) {
     keys.push_back({target, "disks." + target, disk.storage, disk.volume});
   }

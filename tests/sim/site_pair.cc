@@ -79,12 +79,16 @@ std::string describe_plan(const SimSite& site, const std::string& name, const Pl
 }
 
 // Returns whether one site's half of a plan is at rest, and has exactly the declared VMs.
-bool is_at_rest(const ClusterState& state, const PlanState& plan, const RecoveryPlan& declared) {
+bool is_at_rest(const ClusterState& state, const PlanState& plan, const ClusterState& home,
+                const RecoveryPlan& declared) {
   if (plan.operation || plan.cleared != plan.is_owner()) return false;
   if (plan.vms.size() != declared.vms.size()) return false;
   return std::ranges::all_of(plan.vms, [&](const auto& entry) {
     const auto vm = state.vms.find(entry.first);
-    if (vm == state.vms.end() || !declared.vms.contains(vm->second.name)) return false;
+    // A site that runs the VMs accepts no offer, and so no new name.
+    const auto& named = (plan.is_owner() ? home : state).vms;
+    if (vm == state.vms.end() || !named.contains(entry.first)) return false;
+    if (!declared.vms.contains(named.at(entry.first).name)) return false;
     if (plan.is_owner()) return vm->second.restraints.plan == PlanGate::open;
     return is_replica(entry.second.disks) && entry.second.has_point;
   });
@@ -151,14 +155,15 @@ std::string SimSitePair::unsettled() const {
   if (are_paired(home_, recovery_) && (is_renewing(home_) || is_renewing(recovery_))) {
     return "the renewal of a certificate has not ended";
   }
-  const auto& declared = home_.cluster().authority()->state().config.recovery_plans;
+  const ClusterState& home = home_.cluster().authority()->state();
+  const auto& declared = home.config.recovery_plans;
   for (const SimSite* site : {&home_, &recovery_}) {
     const ClusterState& state = site->cluster().authority()->state();
     for (const auto& [name, plan] : state.sites.plans) {
       const PlanState* other = plan_at(site->peer(), name);
       if (other == nullptr) return site->peer().name() + " lacks the plan " + name;
       if (!declared.contains(name) || other->generation != plan.generation ||
-          !is_at_rest(state, plan, declared.at(name))) {
+          !is_at_rest(state, plan, home, declared.at(name))) {
         return describe_plan(*site, name, plan);
       }
     }

@@ -75,8 +75,10 @@ ClusterBuilder cluster_of(int workers, int vms) {
 // Adds a storage with an unused volume, and a disk of db2 that has two snapshots.
 void add_storage(ClusterBuilder& cluster) {
   ClusterState& state = cluster.state();
+  state.feature_level = kVolumeSurveyLevel;
   state.config.storage["shared"].directory = "/srv/vms";
   for (const auto& [id, node] : state.nodes) {
+    state.view.voters.at(id).feature_level = state.feature_level;
     state.volumes.surveys[id].revision = state.volumes.revision;
     PoolAccess& access = state.volumes.access[id]["shared"];
     access.size = gib(2000);

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Three nodes lose power one after another, and the spare node finally runs all VMs alone.
 
 The quorum device is configured as in etc/corosync/four-nodes-and-qdevice.conf. When the first node

@@ -1,4 +1,5 @@
 #!/usr/bin/python3
+# ctest: full
 """Every command, page and API reply of a node without quorum, compared with the majority's.
 
 A partition cuts off n4 and n5, and then the satellite n6. The majority fences n4, recovers its VM,
