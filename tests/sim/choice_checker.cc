@@ -82,7 +82,7 @@ bool is_tied(const ClusterState& state, const VmState& vm, const ResolvedVm& own
 
 // Returns whether the VM fits on the node even after all VMs that are due to start or to move.
 bool has_room_for(const ClusterState& state, VmId id, NodeId node) {
-  Resources needed;
+  Resources needed = secondaries_on(state, node);
   for (const auto& [other, vm] : state.vms) {
     if (vm.migration.room.until > state.time) return false;
     const auto host = active_on(vm);
