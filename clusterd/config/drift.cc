@@ -1,5 +1,7 @@
 #include "clusterd/config/drift.h"
 
+#include <fmt/core.h>
+
 #include <map>
 #include <optional>
 
@@ -26,7 +28,7 @@ std::map<std::string, FirstBootData> first_boot_data(const VmHardware& hardware)
     const std::string key = disk.image.empty() ? ".from" : ".image";
     const std::string value = disk.image + disk.from;
     all[target] = {{disk.storage, disk.volume},
-                   value.empty() ? "" : ".disks." + target + key,
+                   value.empty() ? "" : fmt::format(".disks.{}{}", target, key),
                    digest_of(value)};
   }
   if (const auto& seed = hardware.cloud_init) {

@@ -1,5 +1,7 @@
 #include "clusterd/config/find_renames.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <optional>
 #include <pugixml.hpp>
@@ -105,8 +107,8 @@ class RenameFinder {
     const auto check = [&](const std::string& path, const std::set<std::string>& names) {
       for (const std::string& name : names) {
         if (!gone.contains(name)) continue;
-        findings_.push_back(
-            {path + "[" + name + "]", notice::rename_stale_reference(name, gone.at(name))});
+        findings_.push_back({fmt::format("{}[{}]", path, name),
+                             notice::rename_stale_reference(name, gone.at(name))});
       }
     };
     const auto check_policy = [&](const std::string& path, const VmPolicy& policy) {

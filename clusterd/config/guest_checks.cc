@@ -1,5 +1,7 @@
 #include "clusterd/config/guest_checks.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <compare>
 #include <map>
@@ -77,8 +79,8 @@ class GuestChecks {
     const bool is_new = !is_adopted && !has_seed(*hardware.cloud_init, old);
     const auto add = [&](const std::string& key, const std::vector<Notice>& problems) {
       for (const Notice& problem : problems) {
-        findings_.push_back(
-            {"vms." + name + key, problem, is_new ? Severity::error : Severity::warning});
+        findings_.push_back({fmt::format("vms.{}{}", name, key), problem,
+                             is_new ? Severity::error : Severity::warning});
       }
     };
     add(".cloud_init.user_data", check_user_data(hardware));

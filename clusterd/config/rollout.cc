@@ -231,6 +231,7 @@ ControlReply Rollout::result() const {
   }
   if (applied_.empty() && uncertain_.empty() && (!created_.empty() || !mirrors_.empty())) {
     std::vector<std::string> volumes;
+    volumes.reserve(created_.size());
     for (const VolumeName& volume : created_) volumes.push_back(volume.str());
     reply.notices.push_back(notice::volumes_kept(volumes, mirrors_));
   }

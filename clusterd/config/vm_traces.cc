@@ -14,6 +14,7 @@ VolumeOrigin VmTrace::origin() const {
 
 Notice VmTrace::describe() const {
   std::vector<std::string> names;
+  names.reserve(volumes.size());
   for (const auto& [name, volume] : volumes) names.push_back(name.str());
   return notice::identity_trace(uuid.str(), nodes, names, repositories);
 }

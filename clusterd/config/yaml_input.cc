@@ -5,10 +5,10 @@
 namespace clusterd::config {
 
 YamlInput::int_type YamlInput::underflow() {
-  constexpr std::size_t kChunk = 16 * 1024;
+  constexpr std::size_t kChunk = 16U << 10;
   constexpr std::size_t kIndicatorWeight = 16;
   // The longest text fits several times, even if it consists of indicators.
-  constexpr std::size_t kMaxAhead = 8 * 1024 * 1024;
+  constexpr std::size_t kMaxAhead = 8U << 20;
   if (rest_.empty()) return traits_type::eof();
   if (ahead_ > kMaxAhead) throw TooFarAhead{};
   const std::string_view chunk = rest_.substr(0, kChunk);

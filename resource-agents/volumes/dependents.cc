@@ -48,7 +48,7 @@ bool may_be_one_file(const struct stat& a, const struct stat& b) {
 // Returns the file that a name in the header of `image` leads to, or an empty string.
 std::string path_of_link(const std::string& image, const std::string& name) {
   if (is_path_in_header(name)) return std::filesystem::path(image).parent_path() / name;
-  const std::string rest = name.substr(name.find(':') + 1);
+  std::string rest = name.substr(name.find(':') + 1);
   if (name.starts_with("file:") || name.starts_with("host_device:")) return rest;
   if (!name.starts_with("json:")) return "";
   const auto options = nlohmann::json::parse(rest, nullptr, false);

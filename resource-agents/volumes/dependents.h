@@ -19,7 +19,7 @@ namespace clusterd::volumes {
 class DependentFinder {
  public:
   // Files that root may not access are accessed as `fallback`.
-  explicit DependentFinder(StorageUser fallback) : fallback_(std::move(fallback)) {}
+  explicit DependentFinder(StorageUser fallback) : fallback_(fallback) {}
 
   // Adds a volume whose dependents are wanted. `path` is empty for an RBD image, and may be
   // missing. Add all volumes before the first disk.

@@ -138,7 +138,7 @@ struct Qcow2Layout {
 }  // namespace
 
 std::optional<DiskExtent> raw_disk_extent(const ImageBytes& image) {
-  const Fields start(image.read(0, 68 * 1024));
+  const Fields start(image.read(0, 68U << 10));
   if (auto table = partition_table_extent(start)) return table;
   if (auto system = file_system_extent(start)) return system;
   if (has_boot_signature(start)) return DiskExtent{"boot sector", kDiskSector};

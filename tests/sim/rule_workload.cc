@@ -210,19 +210,22 @@ std::optional<PlacementRules> RuleWorkload::initial_rules(const Declarations& in
   if (initial.vms.contains(name)) return initial.vms.at(name).policy.placement;
   const SimSite* site = cluster_.env().site;
   std::optional<PlacementRules> rules = vm.policy.placement;
-  // RenameWorkload has yet to restore the name.
-  if (site == nullptr || !rules || name != name_of(vm.domain.uuid)) return rules;
+  // RenameWorkload restores the name at home. A site that runs the VM keeps the other one.
+  const std::string first_name = name_of(vm.domain.uuid);
+  if (site == nullptr || !rules || initial.vms.contains(first_name)) return rules;
   // The rules of a standby VM were mapped from those of the home site.
   const Declarations home = site->peer().cluster().declarations();
-  const PlacementRules& at_home = *home.vms.at(name).policy.placement;
+  const PlacementRules& at_home = *home.vms.at(first_name).policy.placement;
   const bool is_relaxed = std::ranges::any_of(home.recovery_plans, [&](const auto& plan) {
-    return plan.second.vms.contains(name) && plan.second.placement.rules == StandbyRules::relax;
+    return plan.second.vms.contains(first_name) &&
+           plan.second.placement.rules == StandbyRules::relax;
   });
   remove_selectors(*rules);
   rules->avoid.clear();
   rules->anti_affinity_by.clear();
   std::erase_if(rules->anti_affinity, [&](const std::string& other) {
-    return is_relaxed || !at_home.anti_affinity.contains(other);
+    const VmId id = cluster_.authority()->state().config.vms.at(other).domain.uuid;
+    return is_relaxed || !at_home.anti_affinity.contains(name_of(id));
   });
   return rules;
 }

@@ -141,7 +141,7 @@ class ChangeRun {
       plan_ = config::plan_change(intent_, facts_, std::move(plan_));
     }
     if (plan_.stage != PlanStage::needs_review) return {};
-    const ControlReply reply = send_patiently(options_, config::review_request(plan_));
+    ControlReply reply = send_patiently(options_, config::review_request(plan_));
     if (reply.code != ReplyCode::done) return reply;
     review_ = Json::parse(reply.payload);
     facts_.review = config::ChangeReview{ConfigVersion(review_.at("version").get<std::uint64_t>()),

@@ -65,7 +65,8 @@ class PathFinder {
   }
   void add_object(const std::string& key, const VmDeclaration& vm) {
     for (const auto& [target, disk] : vm.hardware.disks) {
-      if (!disk.image.empty()) add_text(key + ".disks." + target + ".image", disk.image);
+      if (!disk.image.empty())
+        add_text((key + ".disks.").append(target).append(".image"), disk.image);
     }
     // The facts have the paths of the ISOs, but with question marks for most control characters.
     for (const std::string& iso : vm.hardware.isos) add_text(key + ".isos", iso);
@@ -101,7 +102,7 @@ class PathFinder {
         this->add_text(key + "." + row.path(), row.value);
       } else if constexpr (std::is_same_v<T, std::map<std::string, std::string>>) {
         for (const auto& [name, path] : row.value) {
-          this->add_text(key + "." + row.path() + "." + name, path);
+          this->add_text((key + ".").append(row.path()).append(".").append(name), path);
         }
       }
     });
