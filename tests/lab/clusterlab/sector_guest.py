@@ -25,10 +25,12 @@ PORTS = "".join(f"<serial type='dev'><source path='/dev/ttyS{port + 1}'/>"
                 f"<target port='{port}'/></serial>" for port in range(2))
 
 
-def write_image(path, source=SOURCE):
-    """Writes the boot sector, which needs a disk that is otherwise zero."""
+def write_image(path, source=SOURCE, **symbols):
+    """Writes the boot sector, which needs a disk that is otherwise zero. `symbols` are numbers for
+    the assembler."""
     with tempfile.NamedTemporaryFile() as compiled:
-        run(["as", "--32", "-o", compiled.name, source])
+        run(["as", "--32", "-o", compiled.name, source,
+             *(f"--defsym={name}={value}" for name, value in symbols.items())])
         run(["ld", "-m", "elf_i386", "-Ttext=0x7c00", "-e", "0x7c00", "--oformat=binary",
              "-o", path, compiled.name])
 

@@ -14,32 +14,15 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab.migration_faults import FAULTS, node_in_role, repair  # noqa: E402
 from clusterlab.migrations import limit_bandwidth, start_migration, wait_running  # noqa: E402
 from clusterlab.scenario import run  # noqa: E402
-from clusterlab.view import initialize_and_wait, status, vms, wait_online  # noqa: E402
+from clusterlab.view import initialize_and_wait, vms  # noqa: E402
 
 RUNS = int(os.environ.get("CLUSTERD_RUNS", "7"))
 MOMENTS = 10
 MIGRATION_SECONDS = 11.0  # at the limited bandwidth
 WORKERS = ("n1", "n2", "n3")
-
-
-def cut_power(cluster, name):
-    cluster.node(name).power_cut()
-
-
-def kill_daemon(cluster, name):
-    cluster.node(name).kill_service("clusterd")
-
-
-def cut_network(cluster, name):
-    cluster.partition([name], [node for node in cluster.nodes if node != name])
-
-
-# Each entry is a fault and the role of the node that it affects.
-FAULTS = ((cut_power, "source"), (cut_power, "target"), (kill_daemon, "source"),
-          (kill_daemon, "target"), (cut_network, "source"), (cut_network, "target"),
-          (cut_power, "coordinator"))
 
 
 def body(scenario):
@@ -58,8 +41,7 @@ def run_with_fault(scenario, cluster, fault, moment):
     inject, role = fault
     source = vms(cluster, "n4")["vm1"]["node"]
     target = next(node for node in WORKERS if node != source)
-    coordinator = status(cluster, "n4")["cluster"]["coordinator"]
-    victim = {"source": source, "target": target, "coordinator": coordinator}[role]
+    victim = node_in_role(cluster, "n4", role, source, target)
     start_migration(cluster, "vm1", target)
     time.sleep(MIGRATION_SECONDS * moment / MOMENTS)
     inject(cluster, victim)
@@ -67,10 +49,7 @@ def run_with_fault(scenario, cluster, fault, moment):
     where = wait_running(scenario, cluster, "vm1", via)
     scenario.step(f"    {inject.__name__} of the {role} ({victim}) at {moment}0 %:"
                   f" {source} -> {target}, runs on {where}")
-    cluster.heal()
-    for node in cluster.nodes:
-        cluster.node(node).boot()
-    wait_online(cluster)
+    repair(cluster)
 
 
 if __name__ == "__main__":
