@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -21,6 +22,17 @@ enum class GuestFirmware : std::uint8_t { bios, uefi, secure_boot };
 constexpr auto yaml_values(GuestFirmware) {
   return schema::values_up_to<GuestFirmware::secure_boot>("bios", "uefi", "secure_boot");
 }
+enum class DiskBus : std::uint8_t { virtio, scsi, sata };
+constexpr auto yaml_values(DiskBus) {
+  return schema::values_up_to<DiskBus::sata>("virtio", "scsi", "sata");
+}
+enum class NetworkModel : std::uint8_t { virtio, e1000, e1000e, vmxnet3 };
+constexpr auto yaml_values(NetworkModel) {
+  return schema::values_up_to<NetworkModel::vmxnet3>("virtio", "e1000", "e1000e", "vmxnet3");
+}
+
+// The newest version of the generated hardware (docs/design/configuration.md#generated-xml).
+inline constexpr std::uint32_t kHardwareVersion = 2;
 
 // A stored declaration always has `storage` and `volume`.
 struct DeclaredDisk {
@@ -30,12 +42,14 @@ struct DeclaredDisk {
   std::string volume{};
   std::string from{};  // VM@SNAPSHOT, whose disk with the same target is copied once
   std::optional<ImageFormat> format{};  // of `image`, or else of the existing `volume`
+  std::optional<DiskBus> bus{};
 
   CLUSTERD_KEYS(Key("image", s.image, as::text(limits::kDetail)),
                 Key("size", s.size, as::size(1ULL << 20, 1ULL << 50)),
                 Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName),
-                Key("from", s.from, as::text(2 * limits::kName + 1)), Key("format", s.format));
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 6; }
+                Key("from", s.from, as::text(2 * limits::kName + 1)), Key("format", s.format),
+                Key("bus", s.bus));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 7; }
   friend bool operator==(const DeclaredDisk&, const DeclaredDisk&) = default;
 };
 
@@ -48,13 +62,15 @@ struct DeclaredNetwork {
   std::vector<std::string> address{};  // each with its prefix length
   std::vector<std::string> gateway{};
   std::vector<std::string> dns{};
+  std::optional<NetworkModel> model{};
 
   CLUSTERD_KEYS(Key("bridge", s.bridge, as::kName.required()),
                 Key("vlan", s.vlan, as::count(1, 4094)), Key("openvswitch", s.openvswitch),
                 Key("mac", s.mac, as::text(limits::kName)),
                 Key("address", s.address, as::text(limits::kName).items(16)),
                 Key("gateway", s.gateway, as::kAddress.items(2)),
-                Key("dns", s.dns, as::kAddress.items(8)));
+                Key("dns", s.dns, as::kAddress.items(8)), Key("model", s.model));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 8; }
   friend bool operator==(const DeclaredNetwork&, const DeclaredNetwork&) = default;
 };
 
@@ -88,6 +104,12 @@ struct VmHardware {
   std::string uuid{};
   std::string cpu{};
   std::string machine{};
+  // A stored declaration has no value for version 1. In a file, no value keeps the stored version.
+  std::optional<std::uint32_t> version{};
+  std::set<std::string> cpu_features{};  // added to `cpu`, or removed from it after a "-"
+  std::optional<std::uint32_t> cores_per_socket{};
+  std::vector<std::string> boot{};  // targets of disks, and "cdrom"
+  std::string time_zone{};          // of the real-time clock of a Windows guest
 
   // Returns whether the XML of the VM is generated.
   [[nodiscard]] bool is_set() const { return !disks.empty() || !isos.empty(); }
@@ -98,7 +120,13 @@ struct VmHardware {
                 Key("tpm", s.tpm),
                 Key("max_memory", s.max_memory, as::size(1ULL << 20, limits::kMemory)),
                 Key("max_vcpus", s.max_vcpus, as::count(1, 255)), Key("uuid", s.uuid, as::kName),
-                Key("cpu", s.cpu, as::kName), Key("machine", s.machine, as::kName));
+                Key("cpu", s.cpu, as::kName), Key("machine", s.machine, as::kName),
+                Key("hardware_version", s.version, as::count(1, kHardwareVersion)),
+                Key("cpu_features", s.cpu_features, as::text(limits::kName).items(64)),
+                Key("cores_per_socket", s.cores_per_socket, as::count(1, 255)),
+                Key("boot", s.boot, as::kName.or_single().items(17)),
+                Key("time_zone", s.time_zone, as::text(limits::kName)));
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 12 : 17; }
   friend bool operator==(const VmHardware&, const VmHardware&) = default;
 };
 

@@ -10,6 +10,7 @@ struct ResolvedVm : VmSettings<true> {
   std::string virt_type;
   std::string machine;
   DomainCpu cpu;
+  std::uint32_t address_bits = 0;  // that a host must have; 0: any host
 };
 
 // Returns the effective settings. An unknown profile counts as empty; check() reports it.
@@ -28,13 +29,13 @@ struct ResolvedVm : VmSettings<true> {
 // Unlike resolve(), it copies nothing, which matters in loops over thousands of VMs.
 template <class T>
 [[nodiscard]] const T* effective_value(const VmPolicy& own, const VmPolicy* profile,
-                                       std::optional<T> VmPolicy::*key) {
+                                       std::optional<T> VmPolicy::* key) {
   if (own.*key) return &*(own.*key);
   return profile != nullptr && profile->*key ? &*(profile->*key) : nullptr;
 }
 template <class T>
 [[nodiscard]] const T* effective_value(const Configuration& config, const VmDeclaration& vm,
-                                       std::optional<T> VmPolicy::*key) {
+                                       std::optional<T> VmPolicy::* key) {
   return effective_value(vm.policy, profile_of(config, vm), key);
 }
 

@@ -58,6 +58,13 @@ struct MissedDisk {
   friend bool operator==(const MissedDisk&, const MissedDisk&) = default;
 };
 
+// Whether the CPU that libvirt enforces in a migration has the feature `ht`. It matters only for a
+// guest with several cores or threads in a socket (engine/vm/constraints/guest_hardware.h).
+enum class CoreFlag : std::uint8_t { irrelevant, absent, present };
+constexpr CoreFlag enum_last(CoreFlag) {
+  return CoreFlag::present;
+}
+
 // How a VM runs, as opposed to how it is declared.
 struct VmDefinition {
   // The disks that the guest may be writing to. No other VM may be declared with them.
@@ -76,9 +83,11 @@ struct VmDefinition {
   // The machine type of the current or last run; empty: unknown. It is the declared one until the
   // node has reported to which version libvirt has resolved an alias such as `pc`.
   std::string machine{};
+  CoreFlag core_flag = CoreFlag::irrelevant;  // as the node has reported it for this run
 
   CLUSTERD_FIELDS(s.disks, s.started_with, s.running, s.changes, s.effective, s.missed,
-                  s.shared_with, s.resources, s.machine);
+                  s.shared_with, s.resources, s.machine, s.core_flag);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 10; }
   friend bool operator==(const VmDefinition&, const VmDefinition&) = default;
 };
 

@@ -94,13 +94,14 @@ struct HostFacts {
   bool no_hypervisor = false;
   std::uint32_t qemu_version = 0;  // major * 1,000,000 + minor * 1,000 + micro; 0: unknown
   MemoryMargin margin{};
+  std::uint32_t libvirt_version = 0;  // encoded like `qemu_version`
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
                   s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor,
-                  s.qemu_version, s.margin);
+                  s.qemu_version, s.margin, s.libvirt_version);
   static constexpr std::size_t known_at(std::uint32_t level) {
-    return level < 3 ? 17 : level < 4 ? 18 : 19;
+    return level < 3 ? 17 : level < 4 ? 18 : 20;
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
@@ -124,10 +125,11 @@ struct DomainObservation {
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};  // for an absent domain, only if they were saved
   StopCause cause = StopCause::none;         // for an absent domain, if the hook has recorded it
-  std::string machine{};  // of an active domain, with its version; empty if unknown
+  std::string machine{};                // of an active domain, with its version; empty if unknown
+  std::optional<CoreFlag> core_flag{};  // of an active domain
 
   CLUSTERD_FIELDS(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices,
-                  s.cause, s.machine);
+                  s.cause, s.machine, s.core_flag);
 };
 
 // Event: libvirt signalled a change of a domain. The engine finds the new state with a QueryDomain.

@@ -1,0 +1,20 @@
+// How many physical address bits a VM with generated XML needs.
+#pragma once
+
+#include <cstdint>
+
+#include "clusterd/model/config/hardware.h"
+
+namespace clusterd {
+
+// The default of `max_memory`. It does not follow the size, because a change of it needs a restart.
+// 256 GiB fit into the 39 address bits of small processors.
+inline constexpr std::uint64_t kDefaultMemoryLimit = 256ULL << 30;
+// What QEMU gives to every CPU except host-passthrough, unless the XML has <maxphysaddr>.
+inline constexpr std::uint32_t kDefaultAddressBits = 40;
+
+// Returns the bits for the memory up to `max_memory` and for the devices above it, at least 39.
+// `memory` is the size of the VM in bytes.
+[[nodiscard]] std::uint32_t needed_address_bits(const VmHardware& hardware, std::uint64_t memory);
+
+}  // namespace clusterd
