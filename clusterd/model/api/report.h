@@ -157,8 +157,10 @@ struct NodeReport {
     bool fence_failed = false;                  // its last fence did not end with "off"
     DrillProof proof{};
     bool checking = false;  // its first query during this boot of the node has not ended yet
+    bool proven = false;    // it is known to control this node, and to be allowed to switch it
+    std::optional<Notice> problem{};  // why it does not count, although it responds
     CLUSTERD_FIELDS(s.name, s.power, s.verified, s.duration, s.unreachable_from, s.fence_failed,
-                    s.proof, s.checking);
+                    s.proof, s.checking, s.proven, s.problem);
   };
   std::vector<Device> fence_devices;
   std::string cpu_vendor;  // the three CPU fields are empty if unknown
@@ -183,7 +185,7 @@ struct NodeReport {
   DrillProof vm_proof{};
   DrillProof watchdog_proof{};
   NodeKind kind = NodeKind::voter;
-  std::string relay{};  // the voter to which a satellite is attached; otherwise empty
+  std::string relay{};    // the voter to which a satellite is attached; otherwise empty
   MemoryMargin margin{};  // as the host has reported it
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
@@ -382,8 +384,8 @@ struct VmReport {
   CLUSTERD_FIELDS(s.name, s.uuid, s.desired, s.declared, s.size, s.preemptible, s.group, s.state,
                   s.node, s.health, s.priority, s.reason, s.rto, s.downtime, s.measured_downtime,
                   s.migration_progress, s.start_blocked, s.hold, s.definition, s.disks, s.readiness,
-                  s.firmware, s.snapshots, s.defined_on, s.addresses, s.fault_tolerance,
-                  s.recovery, s.never_started);
+                  s.firmware, s.snapshots, s.defined_on, s.addresses, s.fault_tolerance, s.recovery,
+                  s.never_started);
 };
 
 // Returns whether the VM should run, but stays off because its guest has powered itself off.

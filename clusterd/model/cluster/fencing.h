@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -11,6 +12,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/cluster/device_identity.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
@@ -68,9 +70,14 @@ struct DeviceStatus {
   // Set if the last fence with this device did not end with "off": the status that it ended with.
   // A reply to a query clears `unknown`, but not `on`. It does not affect the trust in "off".
   std::optional<Power> failed_fence{};
+  // These outlast a boot of the node, but not a change of the declaration or of the machine.
+  DeviceIdentity identity{};
+  Digest compared_with{};     // IdentityChecks::hosts of the last query
+  bool has_switched = false;  // it has cut the power in a fence that confirmed a death
 
   CLUSTERD_FIELDS(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
-                  s.recent_failures, s.failed_fence);
+                  s.recent_failures, s.failed_fence, s.identity, s.compared_with, s.has_switched);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 12; }
   friend bool operator==(const DeviceStatus&, const DeviceStatus&) = default;
 };
 
@@ -180,8 +187,12 @@ struct PowerOperationResult {
   std::string detail;                     // the output of the fence agent
   std::optional<Notice> reason = {};      // why the daemon ran no agent
   Duration took{0};  // from the intent until the last agent had ended; 0 if unknown
+  IdentityChecks checks{};
+  std::set<std::string> switched{};  // the devices whose agent has sent "off", and succeeded
 
-  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason, s.took);
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason, s.took,
+                  s.checks, s.switched);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 10; }
 };
 
 // Log entry for a successful power pre-check (R18): the node's links failed, and its devices twice
@@ -210,8 +221,10 @@ struct PowerOperationEnded {
   std::map<std::string, Power> statuses;
   std::vector<std::string> level;
   std::string detail;
+  IdentityChecks checks{};
+  std::set<std::string> switched{};
 
-  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail);
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.checks, s.switched);
 };
 
 // Event with the result of RunFenceTest.
@@ -266,8 +279,10 @@ struct DispatchPower {
   std::string target_name;
   std::vector<std::vector<NamedDevice>> levels;
   std::uint32_t retries = 0;
+  // If set, this status query of one level also compares its BMCs with these hosts.
+  std::optional<HostUuids> hosts{};
 
-  CLUSTERD_FIELDS(s.op, s.kind, s.target, s.target_name, s.levels, s.retries);
+  CLUSTERD_FIELDS(s.op, s.kind, s.target, s.target_name, s.levels, s.retries, s.hosts);
 };
 
 // Kills the process group of each fence agent that runs for this operation (R19).
@@ -281,8 +296,9 @@ struct CancelPower {
 struct RunFenceTest {
   ClientId client;
   std::map<std::string, std::vector<std::vector<NamedDevice>>> nodes;
+  HostUuids hosts{};  // with which the BMCs are compared
 
-  CLUSTERD_FIELDS(s.client, s.nodes);
+  CLUSTERD_FIELDS(s.client, s.nodes, s.hosts);
 };
 
 }  // namespace clusterd

@@ -273,6 +273,19 @@ bool outlives_its_host(const FenceDevice& device) {
   return device.survives_host.value_or(is_in(kPlugAgents, agent) && !is_in(kBmcProxyAgents, agent));
 }
 
+BmcProtocol bmc_protocol(const std::string& agent) {
+  // The names under which fence_ipmilan is installed.
+  static constexpr std::string_view kIpmiAgents =
+      "fence_idrac fence_ilo3 fence_ilo4 fence_ilo5 fence_imm fence_ipmilan fence_ipmilanplus";
+  if (agent == "fence_redfish") return BmcProtocol::redfish;
+  return is_in(kIpmiAgents, agent) ? BmcProtocol::ipmi : BmcProtocol::none;
+}
+
+FenceDevice with_system(FenceDevice device, const std::string& uri) {
+  if (!uri.empty()) device.options["systems_uri"] = uri;
+  return device;
+}
+
 std::vector<SharedTarget> shared_power_targets(const Configuration& config,
                                                const ResolvedHosts& resolved) {
   std::vector<SharedTarget> shared;

@@ -3,6 +3,7 @@
 // The rules and their limits are in docs/design/configuration.md#unsafe-configurations.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <set>
 #include <string>
@@ -27,6 +28,13 @@ using ResolvedHosts = std::map<std::string, std::set<std::string>>;
 // Returns whether the device still works when its host has lost all power. Without `survives_host`,
 // that is assumed only for the known agents of PDUs, chassis, hypervisors and clouds.
 [[nodiscard]] bool outlives_its_host(const FenceDevice& device);
+
+// The protocol in which a device's BMC can be asked which host it belongs to.
+enum class BmcProtocol : std::uint8_t { none, ipmi, redfish };
+[[nodiscard]] BmcProtocol bmc_protocol(const std::string& agent);
+
+// Returns the device with its agent directed at the Redfish system `uri`, unless that is empty.
+[[nodiscard]] FenceDevice with_system(FenceDevice device, const std::string& uri);
 
 struct FenceUse {
   std::string node;
