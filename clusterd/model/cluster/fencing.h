@@ -1,6 +1,7 @@
 // Fencing (protocol rules R16 to R19): state, log entries, events and requests.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -55,6 +56,20 @@ constexpr DeviceHistory enum_last(DeviceHistory) {
   return DeviceHistory::untrusted;
 }
 
+// The feature level that records DeviceAccess, and awaits a late power cut.
+inline constexpr std::uint32_t kDeviceAccessLevel = 4;
+inline constexpr std::size_t kMaxDeviceAddresses = 8;
+
+// How a check has reached a fence device. A fence reaches it in the same way (R17).
+struct DeviceAccess {
+  std::vector<std::string> addresses{};  // of its host name; empty if it is declared without one
+  std::uint32_t cipher = 0;              // the IPMI cipher suite; 0: as the options declare
+  Duration query{0};                     // the time of one `status`; 0: not measured
+
+  CLUSTERD_FIELDS(s.addresses, s.cipher, s.query);
+  friend bool operator==(const DeviceAccess&, const DeviceAccess&) = default;
+};
+
 // The result of monitoring one fence device while its node is a member (R17). A failed query
 // changes `power` only if two nodes, or all that can query it, have failed: the fault may be in one
 // node's network path.
@@ -74,10 +89,13 @@ struct DeviceStatus {
   DeviceIdentity identity{};
   Digest compared_with{};     // IdentityChecks::hosts of the last query
   bool has_switched = false;  // it has cut the power in a fence that confirmed a death
+  DeviceAccess access{};      // from the last check to which it responded
+  bool cuts_late = false;     // it has cut the power only some time after it reported "off"
 
   CLUSTERD_FIELDS(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
-                  s.recent_failures, s.failed_fence, s.identity, s.compared_with, s.has_switched);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 12; }
+                  s.recent_failures, s.failed_fence, s.identity, s.compared_with, s.has_switched,
+                  s.access, s.cuts_late);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 14; }
   friend bool operator==(const DeviceStatus&, const DeviceStatus&) = default;
 };
 
@@ -94,8 +112,12 @@ struct PowerOperation {
   NodeBoot executor;
   Incarnation executor_incarnation;
   ClusterTime since;
+  // A provisional result has suspended the trust in the devices of this fence (R17).
+  bool awaits_cut = false;
 
-  CLUSTERD_FIELDS(s.id, s.kind, s.target, s.executor, s.executor_incarnation, s.since);
+  CLUSTERD_FIELDS(s.id, s.kind, s.target, s.executor, s.executor_incarnation, s.since,
+                  s.awaits_cut);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 6 : 7; }
   friend bool operator==(const PowerOperation&, const PowerOperation&) = default;
 };
 
@@ -189,10 +211,13 @@ struct PowerOperationResult {
   Duration took{0};  // from the intent until the last agent had ended; 0 if unknown
   IdentityChecks checks{};
   std::set<std::string> switched{};  // the devices whose agent has sent "off", and succeeded
+  std::map<std::string, DeviceAccess> access{};  // of the devices that have responded to a check
+  // The node has outlived the "off" of this fence. The operation stays open for a second result.
+  bool is_provisional = false;
 
   CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason, s.took,
-                  s.checks, s.switched);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 10; }
+                  s.checks, s.switched, s.access, s.is_provisional);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 12; }
 };
 
 // Log entry for a successful power pre-check (R18): the node's links failed, and its devices twice
@@ -223,8 +248,10 @@ struct PowerOperationEnded {
   std::string detail;
   IdentityChecks checks{};
   std::set<std::string> switched{};
+  std::map<std::string, DeviceAccess> access{};
 
-  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.checks, s.switched);
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.checks, s.switched,
+                  s.access);
 };
 
 // Event with the result of RunFenceTest.
@@ -240,8 +267,10 @@ struct FenceTestEnded {
 struct NamedDevice {
   std::string name;
   FenceDevice device;
+  DeviceAccess access{};
+  bool is_check = false;  // the call finds the addresses and the cipher suite anew
 
-  CLUSTERD_FIELDS(s.name, s.device);
+  CLUSTERD_FIELDS(s.name, s.device, s.access, s.is_check);
 };
 
 // Why a member has its own node fenced.

@@ -1,0 +1,61 @@
+#include "clusterd/model/cluster/fence_timing.h"
+
+#include <algorithm>
+#include <charconv>
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string_view>
+#include <system_error>
+
+#include "clusterd/base/time.h"
+#include "clusterd/model/config/declarations.h"
+#include "clusterd/model/config/fence_option.h"
+
+namespace clusterd {
+namespace {
+
+// An agent reads the status, sends the command, and reads the status again.
+constexpr int kRequestsPerSwitch = 3;
+// A device may be this many times slower than in its last check.
+constexpr int kSlowdown = 2;
+// Covers the default `power_wait` of the agents for BMCs and PDUs.
+constexpr Duration kDefaultPowerWait{5000};
+
+std::optional<Duration> seconds_of(const FenceDevice& device, std::string_view option) {
+  for (const auto& [name, text] : device.options) {
+    if (canonical_option_name(name) != option) continue;
+    std::uint16_t value = 0;
+    if (std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc()) {
+      return std::chrono::seconds(value);
+    }
+  }
+  return std::nullopt;
+}
+
+// The agent waits after each plug of a list.
+Duration waits(const FenceDevice& device, Duration default_power_wait) {
+  Duration::rep plugs = 1;
+  for (const auto& [name, text] : device.options) {
+    if (name == "plug" || name == "port") plugs += std::ranges::count(text, ',');
+  }
+  return seconds_of(device, "delay").value_or(Duration(0)) +
+         seconds_of(device, "power_wait").value_or(default_power_wait) * plugs;
+}
+
+}  // namespace
+
+// Only a declared `power_timeout` counts. Its default would add 20 s for every device that hangs,
+// and the command has been sent by then, so a later query still finds its effect.
+Duration switch_limit(const FenceDevice& device, Duration query) {
+  if (query == Duration(0)) return device.timeout;
+  const Duration request = std::min(query * kSlowdown, device.timeout);
+  return std::max(device.timeout, request * kRequestsPerSwitch + waits(device, kDefaultPowerWait) +
+                                      seconds_of(device, "power_timeout").value_or(Duration(0)));
+}
+
+Duration declared_waits(const FenceDevice& device) {
+  return waits(device, Duration(0));
+}
+
+}  // namespace clusterd
