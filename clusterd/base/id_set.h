@@ -93,6 +93,12 @@ class IdSet {
   void merge(const IdSet& other) {
     for (const auto& [key, bits] : other.words_) words_[key] |= bits;
   }
+  void subtract(const IdSet& other) {
+    for (const auto& [key, bits] : other.words_) {
+      const auto word = words_.find(key);
+      if (word != words_.end() && (word->second &= ~bits) == 0) words_.erase(word);
+    }
+  }
   void erase(Id id) {
     const auto word = words_.find(id.value / kBits);
     if (word != words_.end() && (word->second &= ~bit_of(id)) == 0) words_.erase(word);

@@ -157,6 +157,7 @@ class Validator {
     at_most(f.undeclared.size(), kUndeclaredLimit, "undeclared");
     at_most(f.stray_definitions.size(), kUndeclaredLimit, "stray_definitions");
     at_most(f.firmware_keys.size(), kFirmwareKeyLimit, "firmware_keys");
+    at_most(f.cpu_feature_names.size(), kCpuFeatureLimit, "cpu_feature_names");
   }
   void rules(const ReportPair& r) { text(r.problem, limits::kDetail); }
   void rules(const SecondaryEndpoint& e) { at_most(e.key.size(), limits::kName, "key"); }

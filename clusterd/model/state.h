@@ -37,6 +37,7 @@
 #include "clusterd/model/history.h"
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/task.h"
+#include "clusterd/model/vm/cpu.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/firmware.h"
@@ -95,6 +96,7 @@ struct NodeState {
   NodeProofs proofs;
   std::optional<DrillFence> drill_fence;  // see drill_fence_of()
   std::optional<CensusRecord> census;     // only while `daemon_down_since` is set
+  CpuFeatureSet cpu_features;             // of its host-model; empty if unknown
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
@@ -103,8 +105,8 @@ struct NodeState {
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
                   s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot,
                   s.storage_changes, s.storage_recovered_at, s.announced_exit, s.expected_until,
-                  s.proofs, s.drill_fence, s.census);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 36 : 37; }
+                  s.proofs, s.drill_fence, s.census, s.cpu_features);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 36 : 38; }
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
@@ -150,6 +152,7 @@ struct ClusterState {
   NfsState nfs;
   std::map<std::string, BlockStorage> block_storages;  // by the name of the storage (R38)
   std::vector<FormerName> former_names;                // the newest kFormerNamesLimit, oldest first
+  CpuFeatureIds cpu_feature_ids;                       // at most kCpuFeatureLimit
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -165,9 +168,9 @@ struct ClusterState {
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
                   s.acknowledgements, s.drill, s.satellites, s.nfs, s.block_storages,
-                  s.former_names);
+                  s.former_names, s.cpu_feature_ids);
   static constexpr std::size_t known_at(std::uint32_t level) {
-    return level < 3 ? 32 : level < 4 ? 33 : 36;
+    return level < 3 ? 32 : level < 4 ? 33 : 37;
   }
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };

@@ -43,6 +43,17 @@ CLUSTERD_NOTICE(excluded_cpu_vendor, (required, actual),
 CLUSTERD_NOTICE(excluded_cpu_model, (model), "the node does not support CPU model {model}");
 CLUSTERD_NOTICE(excluded_cpu_pool, (source),
                 "the node's CPU is incompatible with live migration from {source}");
+CLUSTERD_NOTICE(excluded_declared_cpu_features, (features),
+                "the node lacks {features} of the VM's cpu_features");
+CLUSTERD_NOTICE(excluded_other_cpu_vendor, (from, to),
+                "a running guest cannot change its CPU vendor from {from} to {to}; set migration: "
+                "restart to move the VM by a restart");
+CLUSTERD_NOTICE(excluded_other_processor, (source),
+                "the guest has the processor of {source} passed through, and the node has another "
+                "one; set migration: restart to move the VM by a restart");
+CLUSTERD_NOTICE(excluded_running_cpu_features, (features),
+                "the node lacks CPU features of the running guest ({features}); update the node, "
+                "or set migration: restart to move the VM by a restart");
 CLUSTERD_NOTICE(no_node_with_label, (label), "no declared node has the label {label}");
 CLUSTERD_NOTICE(excluded_node_selector, (label, values),
                 "placement.node_selector requires the label {label} to be one of {values}");

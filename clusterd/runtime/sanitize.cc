@@ -81,6 +81,9 @@ void sanitize(HostFacts& facts) {
   sanitize(facts.problem);
   sanitize(facts.cpu_vendor);
   sanitize(facts.cpu_models);
+  if (facts.cpu_feature_names.size() > kCpuFeatureLimit) facts.cpu_feature_names.clear();
+  sanitize(facts.cpu_feature_names);
+  sanitize(facts.cpu_signature);
   sanitize(facts.machines);
   sanitize(facts.virt_type);
   sanitize(facts.version);

@@ -350,6 +350,7 @@ class Projection {
   void arrive(const VmId& id, NodeId node, ActionKind kind) {
     VmState& vm = state_.vms.at(id);
     const NodeBoot host{node, state_.view.member(node).boot};
+    if (kind == ActionKind::start) vm.definition.cpu.reset();
     vm.generation = vm.generation.next();
     vm.holders = {{host, ObservedState{DomainState::running, false, state_.time}}};
     vm.last_host = host;

@@ -3,11 +3,13 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/model/config/hardware.h"
 #include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
@@ -47,11 +49,19 @@ struct VolumeReport {
 
 // What `apply` needs to know about the nodes to declare a new VM.
 struct HostDefaults {
-  std::string node{};             // the one that has replied
-  std::string cpu = "Nehalem";    // a model that all nodes provide
-  std::string virt_type = "kvm";  // as in clusterd.yaml
+  std::string node{};                    // the one that has replied
+  std::string cpu = "Nehalem";           // a model that all nodes provide
+  std::string virt_type = "kvm";         // as in clusterd.yaml
+  std::set<std::string> cpu_features{};  // that go with `cpu`, as in VmHardware
+  // Those for `cpu: host-model`. QEMU 10 no longer emulates the first, and Intel has dropped the
+  // second. No current guest uses either, but one that has them cannot move to a host without.
+  std::set<std::string> host_model_features{"-pcommit", "-mpx"};
+  std::string first_cpu = "Nehalem";                  // `cpu` for hardware version 1
+  std::uint32_t address_bits = 0;                     // the most of any host; 0 if one is unknown
+  std::uint32_t hardware_version = kHardwareVersion;  // the newest that the feature level allows
 
-  CLUSTERD_FIELDS(s.node, s.cpu, s.virt_type);
+  CLUSTERD_FIELDS(s.node, s.cpu, s.virt_type, s.cpu_features, s.host_model_features, s.first_cpu,
+                  s.address_bits, s.hardware_version);
 };
 
 struct StorageReport {

@@ -31,6 +31,7 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   resolved.virt_type = vm.domain.virt_type;
   resolved.machine = vm.domain.machine;
   resolved.cpu = vm.domain.cpu;
+  resolved.cpu_features = vm.hardware.cpu_features;
   if (const VmPolicy* profile = profile_of(config, vm)) override_with(resolved, *profile);
   auto inherited_labels = resolved.labels;
   override_with(resolved, vm.policy);

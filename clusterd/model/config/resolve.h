@@ -10,7 +10,8 @@ struct ResolvedVm : VmSettings<true> {
   std::string virt_type;
   std::string machine;
   DomainCpu cpu;
-  std::uint32_t address_bits = 0;  // that a host must have; 0: any host
+  std::set<std::string> cpu_features;  // see VmHardware
+  std::uint32_t address_bits = 0;      // that a host must have; 0: any host
 };
 
 // Returns the effective settings. An unknown profile counts as empty; check() reports it.

@@ -15,6 +15,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/cpu.h"
 #include "clusterd/model/vm/disk_ids.h"
 
 namespace clusterd {
@@ -84,10 +85,11 @@ struct VmDefinition {
   // node has reported to which version libvirt has resolved an alias such as `pc`.
   std::string machine{};
   CoreFlag core_flag = CoreFlag::irrelevant;  // as the node has reported it for this run
+  std::optional<RunningCpu> cpu{};            // see running_cpu()
 
   CLUSTERD_FIELDS(s.disks, s.started_with, s.running, s.changes, s.effective, s.missed,
-                  s.shared_with, s.resources, s.machine, s.core_flag);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 10; }
+                  s.shared_with, s.resources, s.machine, s.core_flag, s.cpu);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 11; }
   friend bool operator==(const VmDefinition&, const VmDefinition&) = default;
 };
 

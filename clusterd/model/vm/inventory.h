@@ -95,13 +95,18 @@ struct HostFacts {
   std::uint32_t qemu_version = 0;  // major * 1,000,000 + minor * 1,000 + micro; 0: unknown
   MemoryMargin margin{};
   std::uint32_t libvirt_version = 0;  // encoded like `qemu_version`
+  // All features of host-model. The state has them only as NodeState::cpu_features.
+  std::set<std::string> cpu_feature_names{};
+  std::string cpu_signature{};     // family and model of the processor, as "25/1"; empty: unknown
+  std::uint32_t address_bits = 0;  // physical ones; 0: unknown
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
                   s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor,
-                  s.qemu_version, s.margin, s.libvirt_version);
+                  s.qemu_version, s.margin, s.libvirt_version, s.cpu_feature_names, s.cpu_signature,
+                  s.address_bits);
   static constexpr std::size_t known_at(std::uint32_t level) {
-    return level < 3 ? 17 : level < 4 ? 18 : 20;
+    return level < 3 ? 17 : level < 4 ? 18 : 23;
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <pugixml.hpp>
+#include <sstream>
 #include <string_view>
 #include <vector>
 
@@ -49,6 +50,23 @@ void read_host_model(const pugi::xml_node& mode, HostFacts& facts) {
   facts.cpu_features = features_of(mode);
 }
 
+pugi::xml_node host_model_of(const pugi::xml_document& document) {
+  return document
+      .select_node("/domainCapabilities[arch='x86_64']/cpu/mode[@name='host-model' and model]")
+      .node();
+}
+
+void apply_features(const pugi::xml_node& cpu, std::set<std::string>& features) {
+  for (const auto& feature : cpu.children("feature")) {
+    const std::string name = feature.attribute("name").value();
+    if (std::string_view(feature.attribute("policy").value()) == "require") {
+      features.insert(name);
+    } else {
+      features.erase(name);
+    }
+  }
+}
+
 }  // namespace
 
 void read_capabilities(const std::string& xml, HostFacts& facts) {
@@ -62,6 +80,11 @@ void read_capabilities(const std::string& xml, HostFacts& facts) {
   if (const std::string vendor = trimmed_text(cpu.child("vendor")); !vendor.empty()) {
     facts.cpu_vendor = vendor;
   }
+  if (const auto signature = cpu.child("signature")) {
+    facts.cpu_signature = std::string(signature.attribute("family").value()) + "/" +
+                          signature.attribute("model").value();
+  }
+  facts.address_bits = cpu.child("maxphysaddr").attribute("bits").as_uint(facts.address_bits);
   for (const auto& guest : capabilities.children("guest")) {
     for (const auto& arch : guest.children("arch")) {
       const auto domain = arch.find_child_by_attribute("domain", "type", facts.virt_type.c_str());
@@ -89,6 +112,33 @@ void read_domain_capabilities(const std::string& xml, HostFacts& facts) {
       }
     }
   }
+}
+
+std::string base_model_query(const std::string& xml) {
+  pugi::xml_document document;
+  if (!document.load_buffer(xml.data(), xml.size())) return {};
+  const std::string model = trimmed_text(host_model_of(document).child("model"));
+  if (model.empty()) return {};
+  pugi::xml_document query;
+  auto cpu = query.append_child("cpu");
+  cpu.append_child("arch").text().set("x86_64");
+  cpu.append_child("model").text().set(model.c_str());
+  std::ostringstream text;
+  cpu.print(text, "", pugi::format_raw);
+  return text.str();
+}
+
+std::set<std::string> host_model_features(const std::string& xml, const std::string& base_model) {
+  pugi::xml_document document;
+  pugi::xml_document base;
+  if (!document.load_buffer(xml.data(), xml.size()) || !host_model_of(document) ||
+      !base.load_buffer(base_model.data(), base_model.size())) {
+    return {};
+  }
+  std::set<std::string> features;
+  apply_features(base.child("cpu"), features);
+  if (!features.empty()) apply_features(host_model_of(document), features);
+  return features;
 }
 
 }  // namespace clusterd::libvirt

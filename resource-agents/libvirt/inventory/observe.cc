@@ -186,6 +186,18 @@ Status read_capabilities_of(Session& session, const std::string& virt_type, Host
     return ok_status();
   }
   read_domain_capabilities(domains.get(), facts);
+  if (const std::string query = base_model_query(domains.get()); !query.empty()) {
+    const Text base(session.call("virConnectBaselineCPU", [&] {
+      const char* cpu = query.c_str();
+      return virConnectBaselineCPU(session.connection(), &cpu, 1,
+                                   VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES);
+    }));
+    if (!base) {
+      note = last_error("Cannot read the features of CPU model " + facts.cpu_model).message;
+      return ok_status();
+    }
+    facts.cpu_feature_names = host_model_features(domains.get(), base.get());
+  }
   session.capabilities() = facts;
   return ok_status();
 }

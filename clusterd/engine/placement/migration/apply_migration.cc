@@ -8,6 +8,7 @@
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
 #include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
@@ -258,6 +259,7 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   ClusterState& state = entry.state;
   VmState& vm = state.vms.at(body.vm);
   vm.generation = vm.generation.next();
+  record_running_cpu(state, vm, body.from.node);
   vm.holders[body.to] = ObservedState{};
   vm_storage().claim(state, vm, body.to.node);
   ignore_departures_from(state, body.vm, vm, body.to.node);

@@ -93,7 +93,8 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
 RuleKey::RuleKey(const Configuration& config, const VmDeclaration& vm)
     : requires_(effective_value(config, vm, &VmPolicy::requires_)),
       placement_(effective_value(config, vm, &VmPolicy::placement)),
-      domain_(&vm.domain) {
+      domain_(&vm.domain),
+      cpu_features_(&vm.hardware.cpu_features) {
   if (requires_ != nullptr && requires_->empty()) requires_ = nullptr;
   if (placement_ != nullptr && placement_->allow.empty() && placement_->avoid.empty() &&
       placement_->node_selector.empty()) {
@@ -118,6 +119,7 @@ bool RuleKey::operator<(const RuleKey& other) const {
   // Most VMs have no such rules, or those of one profile.
   const bool shared = requires_ == other.requires_ && placement_ == other.placement_;
   if (!shared && rules_of(*this) != rules_of(other)) return rules_of(*this) < rules_of(other);
+  if (*cpu_features_ != *other.cpu_features_) return *cpu_features_ < *other.cpu_features_;
   return hardware_of(*domain_) < hardware_of(*other.domain_);
 }
 

@@ -90,6 +90,7 @@ class RuleKey {
   const std::set<std::string>* requires_ = nullptr;  // null if empty
   const PlacementRules* placement_ = nullptr;
   const DomainFacts* domain_;
+  const std::set<std::string>* cpu_features_;
 };
 
 // Checks whether the node has enough free memory and vCPUs.

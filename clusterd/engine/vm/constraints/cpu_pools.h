@@ -2,9 +2,8 @@
 // CPU that it was started with, so a pool consists of the nodes with an identical libvirt
 // host-model: the same vendor, model and features.
 //
-// This is conservative: two libvirt versions may describe the same hardware differently. A VM with
-// a custom CPU model can migrate between pools, and a start needs no pool (constraints.h). An
-// absent node keeps the facts that it last reported.
+// An update of a host usually changes its pool, so most VMs can also migrate between pools
+// (cpu_checks.h). A start needs no pool. An absent node keeps the facts that it last reported.
 #pragma once
 
 #include <string>

@@ -19,7 +19,8 @@ struct AffinityMember {
   ResolvedVm rules;
   std::optional<std::set<std::string>> with_copies;  // see nodes_with_copies()
 
-  [[nodiscard]] std::optional<Exclusion> exclusion(NodeId id, const NodeState& node,
+  [[nodiscard]] std::optional<Exclusion> exclusion(const ClusterState& state, NodeId id,
+                                                   const NodeState& node,
                                                    const NodeDeclaration* declaration,
                                                    Detail detail) const {
     if (with_copies && !with_copies->contains(node.name)) {
@@ -28,7 +29,7 @@ struct AffinityMember {
     auto excluded = node_checks::check_declarations(rules.requires_, rules.placement, id, node.name,
                                                     declaration, detail);
     if (excluded) return excluded;
-    return node_checks::check_hardware(rules, id, node.facts, detail);
+    return node_checks::check_hardware(state, rules, id, node, detail);
   }
 };
 
@@ -53,10 +54,11 @@ std::vector<AffinityMember> group_members(const ClusterState& state, const Relat
   return members;
 }
 
-std::optional<Notice> why_ineligible(const std::vector<AffinityMember>& members, NodeId id,
+std::optional<Notice> why_ineligible(const ClusterState& state,
+                                     const std::vector<AffinityMember>& members, NodeId id,
                                      const NodeState& node, const NodeDeclaration& declaration) {
   for (const AffinityMember& member : members) {
-    const auto excluded = member.exclusion(id, node, &declaration, Detail::full);
+    const auto excluded = member.exclusion(state, id, node, &declaration, Detail::full);
     if (!excluded) continue;
     if (&member == &members.front()) return describe(*excluded);
     return notice::excluded_group_member(member.name, describe(*excluded));
@@ -72,7 +74,7 @@ bool has_two_eligible_nodes(const ClusterState& state, const std::vector<Affinit
     if (declaration == nullptr) continue;
     const bool eligible =
         std::ranges::none_of(members, [&, &key = id, &value = node](auto& member) {
-          return member.exclusion(key, value, declaration, Detail::omit).has_value();
+          return member.exclusion(state, key, value, declaration, Detail::omit).has_value();
         });
     if (eligible && ++found == 2) return true;
   }
@@ -88,7 +90,7 @@ EligibleNodes classify_nodes(const ClusterState& state,
     NodeState never_seen;
     never_seen.name = name;
     const NodeState& node = id ? state.nodes.at(*id) : never_seen;
-    if (auto reason = why_ineligible(members, id.value_or(NodeId()), node, declaration)) {
+    if (auto reason = why_ineligible(state, members, id.value_or(NodeId()), node, declaration)) {
       nodes.excluded.push_back({name, std::move(*reason)});
     } else {
       nodes.eligible.push_back(name);

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/cpu_checks.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/constraints/node_checks.h"
 #include "clusterd/engine/vm/readiness/uplinks.h"
@@ -79,9 +80,8 @@ constexpr Scope kOfHostCondition{.node = has_conditions, .without_vm = true};
 struct Row {
   // A row with fewer or more results than there are purposes does not compile.
   template <std::same_as<Fit>... Results>
-  requires(sizeof...(Results) == kPurposes) constexpr Row(std::string_view problem,
-                                                          node_checks::Check* test, Scope when,
-                                                          Results... results)
+    requires(sizeof...(Results) == kPurposes)
+  constexpr Row(std::string_view problem, node_checks::Check* test, Scope when, Results... results)
       : text{problem, {results...}}, check(test), scope(when) {}
 
   FitnessRow text;
@@ -123,7 +123,7 @@ constexpr Row kRows[] = {
      o, o, o, o, o, o, X, o, o, o, o, o, o, o},
     {"The node lacks the machine type or the CPU", node_checks::hardware, kByRules,
      X, X, X, X, X, X, o, o, o, X, o, X, o, o},
-    {"The node is in another CPU pool", node_checks::cpu_pool, kAlways,
+    {"The node lacks the CPU of the running guest", node_checks::running_guest_cpu, kAlways,
      o, X, X, o, o, o, o, o, o, o, o, X, o, o},
     {"The node lacks the machine type of the running guest", node_checks::running_machine, kAlways,
      o, X, X, o, o, o, o, o, o, o, o, X, o, o},

@@ -9,7 +9,7 @@
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
-#include "clusterd/engine/vm/constraints/cpu_pools.h"
+#include "clusterd/engine/vm/constraints/cpu_checks.h"
 #include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/firmware/records.h"
@@ -82,21 +82,6 @@ bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
   if (cpu.mode != CpuMode::custom || !cpu.checked) return true;
   if (is_other_vendor(cpu, facts)) return false;
   return cpu.model.empty() || facts.cpu_models.empty() || facts.cpu_models.count(cpu.model) != 0;
-}
-
-// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
-// target in the same pool. A named model is already covered by the constraints of a start.
-bool is_cpu_compatible(CpuMode mode, const HostFacts& from, const HostFacts& to) {
-  switch (mode) {
-    case CpuMode::none:
-    case CpuMode::custom:
-      return true;
-    case CpuMode::host_model:
-    case CpuMode::host_passthrough:
-    case CpuMode::maximum:
-      return may_share_pool(from, to);
-  }
-  return false;
 }
 
 std::optional<Exclusion> not_ready(const PlacementNode& node, std::optional<Notice> reason) {
@@ -182,11 +167,12 @@ std::optional<Exclusion> check_declarations(const std::set<std::string>& needs,
 
 // The node's facts apply to one virtualization type only: the
 // capabilities of KVM imply nothing about emulation.
-std::optional<Exclusion> check_hardware(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
-                                        Detail detail) {
+std::optional<Exclusion> check_hardware(const ClusterState& state, const ResolvedVm& vm,
+                                        NodeId node, const NodeState& host, Detail detail) {
+  const HostFacts& facts = host.facts;
   if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
   if (auto missing = check_machine(vm.machine, node, facts, detail)) return missing;
-  if (cpu_fits(vm.cpu, facts)) return std::nullopt;
+  if (cpu_fits(vm.cpu, facts)) return check_cpu_features(state, vm, node, host, detail);
   return exclude(node, ExclusionKind::cpu, detail, [&] {
     return is_other_vendor(vm.cpu, facts)
                ? notice::excluded_cpu_vendor(vm.cpu.vendor, facts.cpu_vendor)
@@ -202,7 +188,7 @@ std::optional<Exclusion> declared_rules(const PlacementVm& vm, const PlacementNo
 }
 
 std::optional<Exclusion> hardware(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
-  return check_hardware(vm.rules(), node.id, node.state->facts, detail);
+  return check_hardware(vm.cluster(), vm.rules(), node.id, *node.state, detail);
 }
 
 std::optional<Exclusion> running_machine(const PlacementVm& vm, const PlacementNode& node,
@@ -210,19 +196,6 @@ std::optional<Exclusion> running_machine(const PlacementVm& vm, const PlacementN
   const HostFacts& facts = node.state->facts;
   if (facts.virt_type != vm.rules().virt_type) return std::nullopt;
   return check_machine(vm.state().definition.machine, node.id, facts, detail);
-}
-
-std::optional<Exclusion> cpu_pool(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
-  const auto source = vm.source();
-  if (!source) return std::nullopt;
-  const HostFacts& from = vm.cluster().nodes.at(*source).facts;
-  // The declaration may have changed since the start. libvirt then refuses a live migration to an
-  // unsuitable CPU, but nothing compares that of a secondary.
-  const CpuMode mode =
-      is_replicable(vm.state()) ? vm.state().fault_tolerance->run->cpu : vm.rules().cpu.mode;
-  if (is_cpu_compatible(mode, from, node.state->facts)) return std::nullopt;
-  return exclude(node.id, ExclusionKind::cpu, detail,
-                 [&] { return notice::excluded_cpu_pool(node_name(vm.cluster(), *source)); });
 }
 
 // ---- Storage ----

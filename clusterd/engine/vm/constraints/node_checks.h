@@ -22,7 +22,7 @@ Check declared_rules, hardware, required_storage;
 
 Check usable_storage, shared_storage, open_storage, trusted_storage;  // see vm_storage.h
 Check shared_file_systems;
-Check cpu_pool, running_machine;  // a running guest keeps its hardware
+Check running_machine;  // a running guest keeps its hardware
 
 // The results of the node's readiness checks (R33).
 Check same_storage, proven_disks, working_disks, passed_checks, known_readiness;
@@ -43,7 +43,8 @@ Check runs_pairs, runs_alone;  // for fault-tolerant VMs
                                                           const std::string& name,
                                                           const NodeDeclaration* declaration,
                                                           Detail detail);
-[[nodiscard]] std::optional<Exclusion> check_hardware(const ResolvedVm& vm, NodeId node,
-                                                      const HostFacts& facts, Detail detail);
+[[nodiscard]] std::optional<Exclusion> check_hardware(const ClusterState& state,
+                                                      const ResolvedVm& vm, NodeId node,
+                                                      const NodeState& host, Detail detail);
 
 }  // namespace clusterd::node_checks

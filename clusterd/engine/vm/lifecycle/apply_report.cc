@@ -5,6 +5,7 @@
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
@@ -113,6 +114,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
       known != vm.holders.end() && (vm.operation || known->second.state != DomainState::absent);
   if (!expected) {
     record_unexpected(state, body.vm, vm, host, body.state);
+    vm.definition.cpu.reset();  // it may be another run
     void_secondary(state, body.vm, VoidCause::decision, notice::secondary_superseded());
     demand_durable(state);
   }
@@ -174,7 +176,7 @@ std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
     retry_drains(state, entry.sender);
   }
   member.inventory_done = true;
-  node.facts = body.facts;
+  store_facts(state, entry.sender, body.facts);
   return std::nullopt;
 }
 

@@ -1,5 +1,6 @@
 // Applies the intents to start and stop VMs.
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 
 #include "clusterd/engine/vm/constraints/constraints.h"
@@ -155,6 +156,8 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   vm.readiness.storage.recorder.boot = {};  // the node records the storage of the new run (R33)
   const VmDeclaration& declaration = *vm_declaration(state, vm);
   begin_run(state, body.vm, vm);
+  vm.definition.cpu.reset();
+  record_running_cpu(state, vm, body.on.node);
   begin_replicable_run(state, vm, body.on.node, reports_panics(state, vm));
   vm.disks.run_lineage = vm.disks.lineage;
   vm.definition.resources = resources_of(state.config, declaration);

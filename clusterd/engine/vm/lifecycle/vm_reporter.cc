@@ -3,8 +3,10 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
 #include "clusterd/notices/health.h"
 
 namespace clusterd {
@@ -23,15 +25,20 @@ bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
          (!reason_counts || report.health_reason == logged.health_reason);
 }
 
-// The log omits the version of QEMU below feature level 3, and the margin and `arm_watchdog: auto`
-// below level 4.
-bool is_logged(const HostFacts& facts, const HostFacts& logged, std::uint32_t level) {
-  if (level >= 4) return facts == logged;
-  HostFacts known = facts;
-  known.margin = logged.margin;
-  known.watchdog.automatic = logged.watchdog.automatic;
-  if (level < 3) known.qemu_version = logged.qemu_version;
-  return known == logged;
+// The log omits the facts that the feature level does not know.
+bool is_logged(const ClusterState& state, const HostFacts& facts, const NodeState& node) {
+  HostFacts stored = facts;
+  stored.cpu_feature_names.clear();
+  if (state.feature_level >= 4) {
+    return stored == node.facts && has_stored_cpu_features(state, node, facts.cpu_feature_names);
+  }
+  const auto encoded = [&](const HostFacts& value) {
+    StringSink bytes;
+    LevelSink sink(bytes, state.feature_level);
+    write(sink, value);
+    return std::move(bytes).take();
+  };
+  return encoded(stored) == encoded(node.facts);
 }
 
 // Returns whether the result of an operation on this node will report the state of the domain.
@@ -160,8 +167,9 @@ void VmReporter::report_facts(StepContext& context, bool all_vms_reported) {
   const HostFacts& facts = domains_.facts();
   const HostFacts& logged = context.state().nodes.at(self).facts;
   const bool inventory_done = synced_member(context.state(), self)->inventory_done;
-  const bool outdated =
-      inventory_done ? !is_logged(facts, logged, context.state().feature_level) : all_vms_reported;
+  const bool outdated = inventory_done
+                            ? !is_logged(context.state(), facts, context.state().nodes.at(self))
+                            : all_vms_reported;
   const bool needed = facts.no_quorum ? !logged.no_quorum : domains_.has_facts() && outdated;
   if (needed) return propose(context, InventoryDone{facts});
   // Without this entry, a daemon that starts while libvirt is unusable would raise no alarm.

@@ -1,22 +1,18 @@
 #include "clusterd/engine/vm/volumes/volumes.h"
 
 #include <algorithm>
-#include <array>
 #include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
+#include "clusterd/engine/vm/volumes/default_cpu.h"
 #include "clusterd/engine/vm/volumes/surveys.h"
 #include "clusterd/model/config/storage_queries.h"
 #include "clusterd/notices/storage_config.h"
 
 namespace clusterd {
 namespace {
-
-// The models from which a new VM gets the first that all nodes provide. The best ones meet the
-// level x86-64-v3. Newer models would keep the VM from older hosts, such as those of another site.
-constexpr std::array kDefaultCpuModels{"Haswell-noTSX-IBRS", "EPYC-IBPB", "Haswell-noTSX", "EPYC",
-                                       "Westmere",           "Nehalem",   "qemu64"};
 
 StoragePool without_description(StoragePool pool) {
   pool.description.clear();
@@ -164,21 +160,32 @@ PoolReport report_pool(const ClusterState& state, const std::string& name,
 }
 
 HostDefaults host_defaults(const ClusterState& state) {
-  std::vector<const HostFacts*> hosts;
+  std::vector<const NodeState*> hosts;
   for (const auto& [id, node] : state.nodes) {
-    if (!is_quorum_node(state, id) && !node.facts.virt_type.empty()) hosts.push_back(&node.facts);
+    if (!is_quorum_node(state, id) && !node.facts.virt_type.empty()) hosts.push_back(&node);
   }
   HostDefaults defaults;
+  if (state.feature_level < 4) defaults.hardware_version = 1;
   if (hosts.empty()) return defaults;
-  const auto emulates = [](const HostFacts* host) { return host->virt_type == "qemu"; };
+  const auto emulates = [](const NodeState* host) { return host->facts.virt_type == "qemu"; };
   if (std::ranges::all_of(hosts, emulates)) defaults.virt_type = "qemu";
-  std::erase_if(hosts, [&](const HostFacts* host) {
-    return host->virt_type != defaults.virt_type || host->cpu_models.empty();
-  });
-  const auto common = std::ranges::find_if(kDefaultCpuModels, [&](const char* model) {
-    return std::ranges::all_of(hosts, [&](auto* host) { return host->cpu_models.contains(model); });
-  });
-  if (!hosts.empty() && common != kDefaultCpuModels.end()) defaults.cpu = *common;
+  std::vector<HostCpu> cpus;
+  bool has_unknown_bits = false;
+  for (const NodeState* host : hosts) {
+    const HostFacts& facts = host->facts;
+    if (facts.virt_type != defaults.virt_type) continue;
+    defaults.address_bits = std::max(defaults.address_bits, facts.address_bits);
+    has_unknown_bits = has_unknown_bits || facts.address_bits == 0;
+    if (facts.cpu_models.empty()) continue;
+    cpus.push_back({facts.cpu_vendor, facts.cpu_models, {}});
+    // An emulated guest needs no mitigations, and vector instructions would only slow it down.
+    if (!emulates(host)) cpus.back().features = cpu_feature_names(state, host->cpu_features);
+  }
+  if (has_unknown_bits) defaults.address_bits = 0;
+  DefaultCpu cpu = default_cpu(cpus);
+  defaults.first_cpu = first_default_cpu(cpus);
+  defaults.cpu = defaults.hardware_version == 1 ? defaults.first_cpu : cpu.model;
+  defaults.cpu_features = std::move(cpu.features);
   return defaults;
 }
 
