@@ -124,11 +124,15 @@ class Loader {
     if (auto offsets = read_time_zone(cluster.time_zone)) {
       cluster.utc_offsets = std::move(*offsets);
     } else {
-      section.find("time_zone")
-          ->error(
-              "unknown time zone: expected a name such as Europe/Berlin, as `timedatectl "
-              "list-timezones` prints it");
+      reject_time_zone(section);
     }
+  }
+
+  static void reject_time_zone(const YamlValue& section) {
+    section.find("time_zone")
+        ->error(
+            "unknown time zone: expected a name such as Europe/Berlin, as `timedatectl "
+            "list-timezones` prints it");
   }
 
   void read_document(const YamlValue& root) {
@@ -194,6 +198,9 @@ class Loader {
     // The name in the XML depends on `renamed_from`, which may be a later key.
     if (file && reads_domains_) read_domain_file(name, *file, *value.find("domain"), vm);
     if (is_map) check_source_of_xml(value, vm);
+    // UTC, the default, needs no database.
+    const std::string& zone = vm.hardware.time_zone;
+    if (!zone.empty() && zone != "UTC" && !read_time_zone(zone)) reject_time_zone(value);
     const auto resolve_path = [&](std::string& path) {
       if (!path.empty() && reads_domains_)
         path = fs::absolute(directory_ / path).lexically_normal();

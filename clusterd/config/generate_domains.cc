@@ -5,6 +5,8 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/config/guest_network.h"
+#include "clusterd/config/hardware_checks.h"
+#include "clusterd/config/hardware_defaults.h"
 #include "clusterd/config/image_choice.h"
 #include "clusterd/config/volume_names.h"
 #include "clusterd/config/volume_orders.h"
@@ -67,7 +69,7 @@ class VmCompletion {
   // Returns the XML, or nullopt after an error.
   std::optional<std::string> run() {
     const Resources size = checked_size();
-    complete_identity();
+    complete_hardware(size);
     vm_.disk_sizes.clear();
     for (auto& [target, disk] : hardware_.disks) complete_disk(target, disk);
     for (const auto& [name, network] : hardware_.networks) check_network(name, network);
@@ -110,14 +112,27 @@ class VmCompletion {
 
   void complete_identity() {
     // A change has passed assign_identities(), so only an offline check gets the placeholder.
-    std::optional<Uuid> uuid =
-        stored_ ? stored_->domain.uuid.uuid : identity_from_names(config_.cluster.name, name_);
+    std::optional<Uuid> uuid = identity_from_names(config_.cluster.name, name_);
     if (!hardware_.uuid.empty()) uuid = Uuid::parse(hardware_.uuid);
     if (!uuid || uuid->is_nil()) error(".uuid", notice::config_invalid_uuid());
     hardware_.uuid = uuid.value_or(Uuid{}).str();
-    if (hardware_.cpu.empty()) hardware_.cpu = before_.is_set() ? before_.cpu : hosts_.cpu;
-    if (hardware_.machine.empty()) {
-      hardware_.machine = before_.is_set() ? before_.machine : domain::kDefaultMachine;
+  }
+
+  void complete_hardware(Resources size) {
+    // A VM that had its own XML keeps its identity, which may tell its age.
+    if (stored_ != nullptr && hardware_.uuid.empty())
+      hardware_.uuid = stored_->domain.uuid.uuid.str();
+    const bool is_old =
+        !before_.is_set() && predates_hardware_versions(config_.cluster.name, name_, vm_);
+    if (is_old && !hardware_.version) hardware_.version = 1;
+    complete_identity();
+    complete_hardware_defaults(hardware_, before_, hosts_, config_.cluster);
+    for (Finding& found : check_generated_hardware(hardware_, size, hosts_, stored_, is_old)) {
+      if (found.severity == Severity::error) {
+        error(found.path, std::move(found.notice));
+      } else {
+        warn(found.path, std::move(found.notice));
+      }
     }
     if (!hardware_.machine.starts_with("pc-q35-")) {
       error(".machine", notice::config_invalid_machine(domain::kDefaultMachine));

@@ -22,8 +22,16 @@ Digest definition_key(const VmDeclaration& vm) {
                    .max_memory = hardware.max_memory,
                    .max_vcpus = hardware.max_vcpus,
                    .cpu = hardware.cpu,
-                   .machine = hardware.machine};
-  for (const auto& [target, disk] : hardware.disks) shape.disks[disk.storage] = {};
+                   .machine = hardware.machine,
+                   .version = hardware.version,
+                   .cpu_features = hardware.cpu_features};
+  for (const auto& [target, disk] : hardware.disks) {
+    shape.disks[disk.storage + "/" + std::string(yaml_value(disk.bus.value_or(DiskBus::virtio)))] =
+        {};
+  }
+  for (const auto& [name, network] : hardware.networks) {
+    if (network.model) shape.networks[std::string(yaml_value(*network.model))] = {};
+  }
   Hasher hasher;
   write(hasher, shape);
   write(hasher, vm.domain.size.vcpus);

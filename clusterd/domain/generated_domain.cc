@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/config/address_space.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/storage_queries.h"
 
@@ -16,13 +17,12 @@ namespace clusterd::domain {
 namespace {
 
 // The limits for hot-plugging do not follow the size, because a change of them needs a restart.
-// 256 GiB fit into the 39 address bits of small processors.
-constexpr std::uint64_t kDefaultMemoryLimit = 256ULL << 30;
 constexpr std::uint32_t kDefaultVcpuLimits[] = {16, 64};
 constexpr unsigned kMemorySlots = 16;
+constexpr std::size_t kSataPorts = 6;  // of one controller
 
 // The slots of the root bus. Slots 2 to 4 have the ports of the interfaces and then of the disks.
-enum RootSlot : unsigned { kVideo = 1, kPorts, kScsi = 5, kAgent, kBalloon, kRandom, kUsb };
+enum RootSlot : unsigned { kVideo = 1, kPorts, kScsi = 5, kAgent, kBalloon, kRandom, kUsb, kSata };
 
 using Attributes = std::initializer_list<std::pair<const char*, std::string>>;
 
@@ -44,10 +44,10 @@ pugi::xml_node add_pci_address(pugi::xml_node device, std::size_t bus, std::size
                       {"function", fmt::format("{:#x}", function)}});
 }
 
-void add_drive_address(pugi::xml_node disk, std::size_t unit) {
+void add_drive_address(pugi::xml_node disk, std::size_t unit, std::size_t controller = 0) {
   add_element(disk, "address",
               {{"type", "drive"},
-               {"controller", "0"},
+               {"controller", std::to_string(controller)},
                {"bus", "0"},
                {"target", "0"},
                {"unit", std::to_string(unit)}});
@@ -79,7 +79,7 @@ void add_rbd_source(pugi::xml_node disk, const RbdPool& rbd, const std::string& 
 
 pugi::xml_node add_volume(pugi::xml_node devices, const StoragePool& pool,
                           const std::string& volume, const std::string& mirror_device,
-                          const std::string& target) {
+                          const std::string& target, DiskBus bus) {
   const char* type = pool.rbd ? "network" : pool.directory.empty() ? "block" : "file";
   pugi::xml_node disk = add_element(devices, "disk", {{"type", type}, {"device", "disk"}});
   // After an I/O error, the guest pauses until its storage is back, and keeps its file systems.
@@ -98,8 +98,7 @@ pugi::xml_node add_volume(pugi::xml_node devices, const StoragePool& pool,
     const std::string separator = pool.directory.ends_with('/') ? "" : "/";
     add_element(disk, "source", {{"file", pool.directory + separator + volume}});
   }
-  add_element(disk, "target",
-              {{"dev", target}, {"bus", target == kSeedTarget ? "scsi" : "virtio"}});
+  add_element(disk, "target", {{"dev", target}, {"bus", std::string(yaml_value(bus))}});
   return disk;
 }
 
@@ -131,9 +130,7 @@ class DomainGenerator {
 
  private:
   void add_processors_and_memory(Resources size) {
-    const auto* step = std::ranges::lower_bound(kDefaultVcpuLimits, size.vcpus);
-    const std::uint32_t vcpus =
-        hardware_.max_vcpus.value_or(step == std::end(kDefaultVcpuLimits) ? size.vcpus : *step);
+    const std::uint32_t vcpus = vcpu_limit(hardware_, size.vcpus);
     const std::uint64_t limit = hardware_.max_memory.value_or(kDefaultMemoryLimit);
     const std::string memory = std::to_string(size.memory >> 20);
     const bool can_grow = limit >= size.memory;
@@ -148,15 +145,35 @@ class DomainGenerator {
     pugi::xml_node cpu =
         add_element(root_, "cpu", {{"mode", follows_host ? hardware_.cpu : "custom"}});
     if (!follows_host) add_element(cpu, "model", {{"fallback", "forbid"}}, hardware_.cpu);
-    // Desktop editions of Windows use at most two sockets.
+    const std::uint32_t cores =
+        hardware_.cores_per_socket.value_or(has_one_socket(size.vcpus) ? vcpus : 1);
     add_element(cpu, "topology",
-                {{"sockets", "1"}, {"cores", std::to_string(vcpus)}, {"threads", "1"}});
+                {{"sockets", std::to_string(vcpus / cores)},
+                 {"cores", std::to_string(cores)},
+                 {"threads", "1"}});
+    // More bits than necessary would keep the VM from small hosts.
+    const std::uint32_t bits = needed_address_bits(hardware_, size.memory);
+    if (hardware_.version && bits > kDefaultAddressBits && hardware_.cpu != "host-passthrough") {
+      add_element(cpu, "maxphysaddr", {{"mode", "emulate"}, {"bits", std::to_string(bits)}});
+    }
+    for (const std::string& feature : hardware_.cpu_features) {
+      const bool removes = feature.starts_with('-');
+      add_element(
+          cpu, "feature",
+          {{"policy", removes ? "disable" : "require"}, {"name", feature.substr(removes ? 1 : 0)}});
+    }
     if (!can_grow) return;
     add_element(add_element(cpu, "numa"), "cell",
                 {{"id", "0"},
                  {"cpus", fmt::format("0-{}", vcpus - 1)},
                  {"memory", memory},
                  {"unit", "MiB"}});
+  }
+
+  // A guest with several cores in a socket cannot migrate from QEMU 7.2 to libvirt 11.3
+  // (engine/vm/constraints/core_flag.h). But desktop editions of Windows use at most two sockets.
+  bool has_one_socket(std::uint32_t vcpus) const {
+    return !hardware_.version || (hardware_.os == GuestSystem::windows && vcpus > 2);
   }
 
   void add_firmware() {
@@ -178,6 +195,10 @@ class DomainGenerator {
     if (has_secure_boot()) add_element(features, "smm", {{"state", "on"}});
     const bool windows = hardware_.os == GuestSystem::windows;
     pugi::xml_node clock = add_element(root_, "clock", {{"offset", windows ? "localtime" : "utc"}});
+    if (!hardware_.time_zone.empty()) {
+      clock.attribute("offset") = "timezone";
+      clock.append_attribute("timezone") = hardware_.time_zone.c_str();
+    }
     add_element(clock, "timer", {{"name", "rtc"}, {"tickpolicy", "catchup"}});
     add_element(clock, "timer", {{"name", "pit"}, {"tickpolicy", "delay"}});
     add_element(clock, "timer", {{"name", "hpet"}, {"present", "no"}});
@@ -191,26 +212,58 @@ class DomainGenerator {
     add_element(hyperv, "relaxed", {{"state", "on"}});
     add_element(hyperv, "vapic", {{"state", "on"}});
     add_element(hyperv, "spinlocks", {{"state", "on"}, {"retries", "8191"}});
+    if (!hardware_.version) return;
+    // Without the synthetic timers or an HPET, an idle guest keeps its host busy with the RTC.
+    for (const char* name : {"vpindex", "synic", "stimer"}) {
+      add_element(hyperv, name, {{"state", "on"}});
+    }
+  }
+
+  void add_boot_order(pugi::xml_node disk, const std::string& device) const {
+    const std::string first_disk = hardware_.disks.empty() ? "" : hardware_.disks.begin()->first;
+    const std::vector<std::string> order =
+        hardware_.boot.empty() ? std::vector<std::string>{first_disk, kBootCdrom} : hardware_.boot;
+    const auto found = std::ranges::find(order, device);
+    if (found == order.end()) return;
+    add_element(disk, "boot", {{"order", std::to_string(found - order.begin() + 1)}});
+  }
+
+  // The seed has the first SCSI unit, and the ISOs have the first SATA controller.
+  void add_disk_address(pugi::xml_node disk, DiskBus bus, std::size_t position) {
+    switch (bus) {
+      case DiskBus::virtio:
+        add_pci_address(disk, 1 + kGeneratedNetworks + position, 0);
+        break;
+      case DiskBus::scsi:
+        add_drive_address(disk, 1 + position);
+        break;
+      case DiskBus::sata:
+        sata_controllers_ = 1 + position / kSataPorts;
+        add_drive_address(disk, position % kSataPorts, sata_controllers_);
+        break;
+    }
   }
 
   pugi::xml_node add_disk(const std::string& storage, const std::string& volume,
-                          const std::string& target) {
+                          const std::string& target, DiskBus bus) {
     const StoragePool& pool = config_.storage.at(storage);
     is_mirrored_ = is_mirrored_ || pool.mirrors;
     const std::string device = pool.mirrors ? mirror_device(config_.mirrors.at(volume)) : "";
-    return add_volume(devices_, pool, volume, device, target);
+    return add_volume(devices_, pool, volume, device, target, bus);
   }
 
   void add_disks() {
     for (const auto& [target, declared] : hardware_.disks) {
-      pugi::xml_node disk = add_disk(declared.storage, declared.volume, target);
+      // The target names the disk in backups and snapshots, so it is the same on every bus.
+      const DiskBus bus = declared.bus.value_or(DiskBus::virtio);
+      pugi::xml_node disk = add_disk(declared.storage, declared.volume, target, bus);
       add_element(disk, "serial", {}, target);
-      if (target == hardware_.disks.begin()->first) add_element(disk, "boot", {{"order", "1"}});
-      add_pci_address(disk, 1 + kGeneratedNetworks + *disk_position(target), 0);
+      add_boot_order(disk, target);
+      add_disk_address(disk, bus, *disk_position(target));
     }
     // On its own bus, the seed does not change the names of the other disks in the guest.
     if (const auto& seed = hardware_.cloud_init) {
-      add_drive_address(add_disk(seed->storage, seed->volume, kSeedTarget), 0);
+      add_drive_address(add_disk(seed->storage, seed->volume, kSeedTarget, DiskBus::scsi), 0);
     }
     for (std::size_t unit = 0; unit < hardware_.isos.size(); ++unit) {
       pugi::xml_node drive = add_element(devices_, "disk", {{"type", "file"}, {"device", "cdrom"}});
@@ -221,7 +274,7 @@ class DomainGenerator {
       const std::string target = std::string("sd") + static_cast<char>('b' + unit);
       add_element(drive, "target", {{"dev", target}, {"bus", "sata"}});
       add_element(drive, "readonly");
-      if (unit == 0) add_element(drive, "boot", {{"order", "2"}});
+      if (unit == 0) add_boot_order(drive, kBootCdrom);
       add_drive_address(drive, unit);
     }
   }
@@ -235,16 +288,18 @@ class DomainGenerator {
         add_element(add_element(interface, "vlan"), "tag", {{"id", std::to_string(*network.vlan)}});
       }
       if (network.openvswitch) add_element(interface, "virtualport", {{"type", "openvswitch"}});
-      add_element(interface, "model", {{"type", "virtio"}});
+      const NetworkModel model = network.model.value_or(NetworkModel::virtio);
+      add_element(interface, "model", {{"type", std::string(yaml_value(model))}});
       // The size of a boot ROM differs between hosts, which can break a migration.
       add_element(interface, "rom", {{"enabled", "no"}});
       add_pci_address(interface, 1 + *network_position(name), 0);
     }
   }
 
-  void add_controller(const char* type, const char* model, RootSlot slot) {
+  void add_controller(const char* type, const char* model, std::size_t slot,
+                      std::size_t index = 0) {
     pugi::xml_node controller =
-        add_element(devices_, "controller", {{"type", type}, {"index", "0"}});
+        add_element(devices_, "controller", {{"type", type}, {"index", std::to_string(index)}});
     if (model != nullptr) controller.append_attribute("model") = model;
     add_pci_address(controller, 0, slot);
   }
@@ -261,6 +316,9 @@ class DomainGenerator {
     add_controller("scsi", "virtio-scsi", kScsi);
     add_controller("virtio-serial", nullptr, kAgent);
     add_controller("usb", "qemu-xhci", kUsb);
+    for (std::size_t number = 0; number < sata_controllers_; ++number) {
+      add_controller("sata", nullptr, kSata + number, 1 + number);
+    }
   }
 
   void add_fixed_devices() {
@@ -293,6 +351,7 @@ class DomainGenerator {
   pugi::xml_node root_;
   pugi::xml_node devices_;
   bool is_mirrored_ = false;
+  std::size_t sata_controllers_ = 0;  // besides the one of the machine
 };
 
 std::optional<std::size_t> position_after(const std::string& name, std::string_view prefix,
@@ -324,6 +383,27 @@ std::string mac_address(const VmHardware& hardware, const std::string& name) {
   return address;
 }
 
+std::uint32_t vcpu_limit(const VmHardware& hardware, std::uint32_t vcpus) {
+  const auto* step = std::ranges::lower_bound(kDefaultVcpuLimits, vcpus);
+  const std::uint32_t limit = step == std::end(kDefaultVcpuLimits) ? vcpus : *step;
+  const std::uint32_t cores = hardware.cores_per_socket.value_or(1);
+  return hardware.max_vcpus.value_or(
+      std::min((limit + cores - 1) / cores * cores, kGeneratedVcpus));
+}
+
+std::vector<std::string> boot_devices(const VmHardware& hardware) {
+  std::vector<std::string> devices;
+  for (const auto& [target, disk] : hardware.disks) devices.push_back(target);
+  if (!hardware.isos.empty()) devices.emplace_back(kBootCdrom);
+  return devices;
+}
+
+void drop_missing_boot_devices(VmHardware& hardware) {
+  const std::vector<std::string> known = boot_devices(hardware);
+  std::erase_if(hardware.boot,
+                [&](const std::string& device) { return std::ranges::count(known, device) == 0; });
+}
+
 std::string generate_domain(const std::string& name, const VmHardware& hardware, Resources size,
                             const std::string& virt_type, const Configuration& config) {
   return DomainGenerator(hardware, config).generate(name, size, virt_type);
@@ -333,7 +413,7 @@ std::string domain_with_volume(const StoragePool& pool, const std::string& volum
                                const std::string& mirror_device) {
   pugi::xml_document document;
   const pugi::xml_node root = add_element(document, "domain");
-  add_volume(add_element(root, "devices"), pool, volume, mirror_device, "vda");
+  add_volume(add_element(root, "devices"), pool, volume, mirror_device, "vda", DiskBus::virtio);
   return printed_domain(root);
 }
 

@@ -51,6 +51,7 @@ struct Registration {
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/guest.h"
+#include "clusterd/notices/hardware.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/host.h"
 #include "clusterd/notices/host_devices.h"

@@ -5,7 +5,9 @@
 #include <sstream>
 
 #include "clusterd/config/find_renames.h"
+#include "clusterd/config/hardware_defaults.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/generated_domain.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/model/config/merge.h"
@@ -337,6 +339,9 @@ class RollbackPlanner {
     }
     keep(path + ".disks", vm.hardware.disks, now.hardware.disks, storage_);
     keep(path + ".cloud_init", vm.hardware.cloud_init, now.hardware.cloud_init, storage_);
+    domain::drop_missing_boot_devices(vm.hardware);
+    // Without the key, the VM would keep its present version.
+    if (now.hardware.version) config::declare_hardware_version(vm.hardware);
   }
 
   // The VM keeps its current disks, so an exclusion returns only if its target has the same disk.

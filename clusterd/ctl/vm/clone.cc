@@ -8,12 +8,14 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/config/guest_clone.h"
+#include "clusterd/config/hardware_defaults.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/config/adoption.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/snapshot.h"
+#include "clusterd/domain/generated_domain.h"
 #include "clusterd/model/config/storage_queries.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_vm.h"
@@ -65,6 +67,7 @@ std::variant<VmDeclaration, Notice> declare_clone(const VmDeclaration& source,
   clone.policy.state = given.start ? DesiredState::running : DesiredState::stopped;
   VmHardware& hardware = clone.hardware;
   hardware.uuid.clear();
+  config::declare_hardware_version(hardware);
   std::erase_if(hardware.disks, [&](const auto& disk) {
     return snapshot != nullptr && !snapshot->disks.contains(disk.first);
   });
@@ -79,8 +82,10 @@ std::variant<VmDeclaration, Notice> declare_clone(const VmDeclaration& source,
     }
     disk = {.size = disk.size,
             .storage = given.storage.empty() ? disk.storage : given.storage,
-            .from = given.source + "@" + given.snapshot};
+            .from = given.source + "@" + given.snapshot,
+            .bus = disk.bus};
   }
+  domain::drop_missing_boot_devices(hardware);
   const config::GuestCloning guest{given.source, never_started, given.addresses, given.gateways,
                                    given.name_servers};
   if (auto problem = config::renew_guest(hardware, guest)) return *problem;

@@ -34,6 +34,7 @@ struct CreateArguments {
   std::vector<std::string> volumes;
   std::vector<std::string> isos;
   std::string storage;
+  std::string bus;
   std::vector<std::string> networks;
   std::string cpu;
   std::string os;
@@ -95,6 +96,7 @@ class VmFile {
       if (std::string_view(key) != "size") put("format", given_.format);
       put("size", size);
       put("storage", given_.storage);
+      put("bus", given_.bus);
       out_ << YAML::EndMap;
     };
     for (const std::string& image : given_.images) {
@@ -279,6 +281,10 @@ Command vm_create_command() {
        {"--disk", &given.disks, "Add an empty disk of this size (repeatable)"},
        {"--iso", &given.isos, "CD-ROM image, on shared storage unless the disks are mirrors"},
        {"--storage", &given.storage, "Declared storage for the disks (default: the only one)"},
+       {.name = "--bus",
+        .target = &given.bus,
+        .help = "Bus of the disks (default: virtio)",
+        .choices = {"virtio", "scsi", "sata"}},
        {.name = "--network",
         .target = &given.networks,
         .help = "BRIDGE[,KEY=VALUE]... with the keys of a network, or `none` (repeatable)",

@@ -13,12 +13,16 @@ std::uint32_t needed_address_bits(const VmHardware& hardware, std::uint64_t memo
   // aligns to its size.
   constexpr std::uint64_t kAboveMemory = 64ULL << 30;
   constexpr std::uint64_t kDefaultSpace = 1ULL << kDefaultAddressBits;
-  constexpr std::uint32_t kFewestBits = 39;
   std::uint64_t end =
       std::max(memory, hardware.max_memory.value_or(kDefaultMemoryLimit)) + kAboveMemory;
   // On AMD, QEMU moves such memory above the HyperTransport range, which ends at 1 TiB.
   if (end > kDefaultSpace) end += kDefaultSpace;
-  return std::max(kFewestBits, static_cast<std::uint32_t>(std::bit_width(end - 1)));
+  return std::max(kFewestAddressBits, static_cast<std::uint32_t>(std::bit_width(end - 1)));
+}
+
+std::uint32_t required_host_bits(const VmHardware& hardware, std::uint64_t memory) {
+  const std::uint32_t bits = hardware.version ? needed_address_bits(hardware, memory) : 0;
+  return bits > kFewestAddressBits ? bits : 0;
 }
 
 }  // namespace clusterd

@@ -1,4 +1,5 @@
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/address_space.h"
 #include "clusterd/model/config/resources.h"
 
 #include <algorithm>
@@ -31,6 +32,7 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   resolved.virt_type = vm.domain.virt_type;
   resolved.machine = vm.domain.machine;
   resolved.cpu = vm.domain.cpu;
+  resolved.address_bits = required_host_bits(vm.hardware, vm.domain.size.memory);
   resolved.cpu_features = vm.hardware.cpu_features;
   if (const VmPolicy* profile = profile_of(config, vm)) override_with(resolved, *profile);
   auto inherited_labels = resolved.labels;

@@ -60,7 +60,7 @@ struct MissedDisk {
 };
 
 // Whether the CPU that libvirt enforces in a migration has the feature `ht`. It matters only for a
-// guest with several cores or threads in a socket (engine/vm/constraints/guest_hardware.h).
+// guest with several cores or threads in a socket (engine/vm/constraints/core_flag.h).
 enum class CoreFlag : std::uint8_t { irrelevant, absent, present };
 constexpr CoreFlag enum_last(CoreFlag) {
   return CoreFlag::present;

@@ -200,6 +200,13 @@ DomainFacts read_domain_facts(const std::string& xml) {
   facts.emulated = std::strcmp(domain.attribute("type").value(), "qemu") == 0;
   facts.machine =
       sanitize_line(domain.child("os").child("type").attribute("machine").value(), limits::kName);
+  if (const auto cpu =
+          domain
+              .select_node("cpu[@check='full'][topology[@cores > 1 or @threads > 1 or @dies > 1]]")
+              .node()) {
+    const bool has_flag = !cpu.select_nodes("feature[@name='ht' and @policy='require']").empty();
+    facts.core_flag = has_flag ? CoreFlag::present : CoreFlag::absent;
+  }
   for (const auto& node : domain.child("metadata").children()) {
     if (!is_operation(node)) continue;
     const auto epoch = parse_number(node.attribute("epoch"));

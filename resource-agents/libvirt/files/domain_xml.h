@@ -9,6 +9,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/inventory.h"
 
 namespace clusterd::libvirt {
@@ -70,6 +71,7 @@ struct DomainFacts {
   std::vector<std::string> disks;  // target names, such as vda
   std::string serial_log;  // the file that receives the serial console; empty if there is none
   std::string machine;
+  CoreFlag core_flag = CoreFlag::irrelevant;  // valid for the XML of an active domain
 };
 [[nodiscard]] DomainFacts read_domain_facts(const std::string& xml);
 

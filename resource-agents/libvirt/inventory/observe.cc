@@ -99,6 +99,7 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   // Without an ID, the domain has just stopped, and libvirt may have described an older definition.
   if (queried.xml.find(" id='") < queried.xml.find('>')) {
     queried.observation.machine = facts.machine;
+    queried.observation.core_flag = facts.core_flag;
     queried.observation.devices = std::move(devices).value();
     // The details of the memory identify the QEMU process, so that the engine notices every revert.
     RunningDevices& found = queried.observation.devices->devices;
@@ -176,6 +177,10 @@ Status read_capabilities_of(Session& session, const std::string& virt_type, Host
   session.count("virConnectGetVersion");
   if (virConnectGetVersion(session.connection(), &version) == 0) {
     facts.qemu_version = static_cast<std::uint32_t>(version);
+  }
+  session.count("virConnectGetLibVersion");
+  if (virConnectGetLibVersion(session.connection(), &version) == 0) {
+    facts.libvirt_version = static_cast<std::uint32_t>(version);
   }
   const Text domains(session.call("virConnectGetDomainCapabilities", [&] {
     return virConnectGetDomainCapabilities(session.connection(), nullptr, nullptr, nullptr,

@@ -10,6 +10,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
+#include "clusterd/model/config/address_space.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/satellites.h"
@@ -94,7 +95,8 @@ RuleKey::RuleKey(const Configuration& config, const VmDeclaration& vm)
     : requires_(effective_value(config, vm, &VmPolicy::requires_)),
       placement_(effective_value(config, vm, &VmPolicy::placement)),
       domain_(&vm.domain),
-      cpu_features_(&vm.hardware.cpu_features) {
+      cpu_features_(&vm.hardware.cpu_features),
+      address_bits_(required_host_bits(vm.hardware, vm.domain.size.memory)) {
   if (requires_ != nullptr && requires_->empty()) requires_ = nullptr;
   if (placement_ != nullptr && placement_->allow.empty() && placement_->avoid.empty() &&
       placement_->node_selector.empty()) {
@@ -120,6 +122,7 @@ bool RuleKey::operator<(const RuleKey& other) const {
   const bool shared = requires_ == other.requires_ && placement_ == other.placement_;
   if (!shared && rules_of(*this) != rules_of(other)) return rules_of(*this) < rules_of(other);
   if (*cpu_features_ != *other.cpu_features_) return *cpu_features_ < *other.cpu_features_;
+  if (address_bits_ != other.address_bits_) return address_bits_ < other.address_bits_;
   return hardware_of(*domain_) < hardware_of(*other.domain_);
 }
 

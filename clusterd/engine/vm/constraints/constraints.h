@@ -91,6 +91,7 @@ class RuleKey {
   const PlacementRules* placement_ = nullptr;
   const DomainFacts* domain_;
   const std::set<std::string>* cpu_features_;
+  std::uint32_t address_bits_;
 };
 
 // Checks whether the node has enough free memory and vCPUs.

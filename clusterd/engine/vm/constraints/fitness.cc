@@ -48,6 +48,9 @@ bool has_isolated_bridges(const PlacementVm& vm) {
 bool has_firmware_state(const PlacementVm& vm) {
   return !vm.state().firmware.files.empty();
 }
+bool has_core_flag(const PlacementVm& vm) {
+  return vm.state().definition.core_flag != CoreFlag::irrelevant;
+}
 bool has_stale_target(const PlacementVm& vm) {
   return vm.state().stale_target.has_value();
 }
@@ -127,6 +130,9 @@ constexpr Row kRows[] = {
      o, X, X, o, o, o, o, o, o, o, o, X, o, o},
     {"The node lacks the machine type of the running guest", node_checks::running_machine, kAlways,
      o, X, X, o, o, o, o, o, o, o, o, X, o, o},
+    {"Its libvirt refuses the CPU topology of the running guest", node_checks::running_topology,
+     {has_core_flag},
+     o, X, X, o, o, o, o, o, o, o, o, o, o, o},
     {"The node has lost a required storage", node_checks::required_storage,
      {nullptr, has_heartbeats, true},
      X, X, X, X, o, X, X, X, X, o, X, X, o, o},

@@ -9,6 +9,7 @@
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
+#include "clusterd/engine/vm/constraints/core_flag.h"
 #include "clusterd/engine/vm/constraints/cpu_checks.h"
 #include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
@@ -20,6 +21,7 @@
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/fault_tolerance.h"
 #include "clusterd/notices/firmware.h"
+#include "clusterd/notices/hardware.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -172,6 +174,11 @@ std::optional<Exclusion> check_hardware(const ClusterState& state, const Resolve
   const HostFacts& facts = host.facts;
   if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
   if (auto missing = check_machine(vm.machine, node, facts, detail)) return missing;
+  if (facts.address_bits != 0 && facts.address_bits < vm.address_bits) {
+    return exclude(node, ExclusionKind::cpu, detail, [&] {
+      return notice::excluded_address_bits(facts.address_bits, vm.address_bits);
+    });
+  }
   if (cpu_fits(vm.cpu, facts)) return check_cpu_features(state, vm, node, host, detail);
   return exclude(node, ExclusionKind::cpu, detail, [&] {
     return is_other_vendor(vm.cpu, facts)
@@ -196,6 +203,14 @@ std::optional<Exclusion> running_machine(const PlacementVm& vm, const PlacementN
   const HostFacts& facts = node.state->facts;
   if (facts.virt_type != vm.rules().virt_type) return std::nullopt;
   return check_machine(vm.state().definition.machine, node.id, facts, detail);
+}
+
+std::optional<Exclusion> running_topology(const PlacementVm& vm, const PlacementNode& node,
+                                          Detail detail) {
+  if (vm.source().value_or(node.id) == node.id) return std::nullopt;
+  const auto refusal = core_flag_refusal(vm.state().definition.core_flag, node.state->facts);
+  if (!refusal) return std::nullopt;
+  return exclude(node.id, ExclusionKind::cpu, detail, [&] { return *refusal; });
 }
 
 // ---- Storage ----

@@ -22,7 +22,7 @@ Check declared_rules, hardware, required_storage;
 
 Check usable_storage, shared_storage, open_storage, trusted_storage;  // see vm_storage.h
 Check shared_file_systems;
-Check running_machine;  // a running guest keeps its hardware
+Check running_machine, running_topology;  // a running guest keeps its hardware
 
 // The results of the node's readiness checks (R33).
 Check same_storage, proven_disks, working_disks, passed_checks, known_readiness;

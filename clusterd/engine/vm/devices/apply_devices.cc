@@ -434,6 +434,7 @@ void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
   definition.disks = exclusive_disks(domain.devices);
   definition.started_with = domain.size;
   definition.machine = domain.machine;
+  definition.core_flag = CoreFlag::irrelevant;
   vm.size = size_of(state.config, declaration, domain.size);
   vm.live = {};
   update_pending_changes(state, vm);

@@ -44,7 +44,7 @@ void DomainCache::on(StepContext& context, const DomainQueried& event) {
   if (done.repeat) query(context, event.vm);
   store(context, event.vm,
         {found.state, found.agent, cause, done.generation, found.external, found.devices,
-         found.machine});
+         found.machine, found.core_flag});
 }
 
 void DomainCache::on(StepContext& context, const DomainsListed& event) {
@@ -73,7 +73,7 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
     const StopCause cause = cause_of_absence(domain, domains_[domain.vm].cause);
     store(context, domain.vm,
           {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices,
-           domain.machine});
+           domain.machine, domain.core_flag});
   }
   // A worker that was already connected may reply after libvirt has become unusable.
   const auto problem = connected_ ? event.facts.problem : facts_.problem;

@@ -23,8 +23,10 @@ struct CachedDomain {
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};
   std::string machine{};
+  std::optional<CoreFlag> core_flag{};
 
-  CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices, s.machine);
+  CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices, s.machine,
+                  s.core_flag);
 };
 
 // A ListDomains request that has no reply yet.

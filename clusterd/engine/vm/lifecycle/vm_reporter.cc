@@ -19,8 +19,9 @@ bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
   const bool reason_counts = report.health == Health::none || report.health == Health::unknown ||
                              (report.health_reason == notice::check_never_passed) !=
                                  (logged.health_reason == notice::check_never_passed);
-  return report.machine.empty() && report.state == logged.state && report.agent == logged.agent &&
-         report.health == logged.health && report.passed_checks == logged.passed_checks &&
+  return report.machine.empty() && !report.core_flag && report.state == logged.state &&
+         report.agent == logged.agent && report.health == logged.health &&
+         report.passed_checks == logged.passed_checks &&
          is_migrating_out(report, logged.migrating_out) == logged.migrating_out &&
          (!reason_counts || report.health_reason == logged.health_reason);
 }
@@ -132,6 +133,10 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
   // The copies of a duplicate would overwrite each other's machine type without end.
   if (vm.state->holders.size() == 1 && domain.machine != vm.state->definition.machine) {
     report.machine = domain.machine;
+  }
+  if (state.feature_level >= 4 && vm.state->holders.size() == 1 &&
+      domain.core_flag != vm.state->definition.core_flag) {
+    report.core_flag = domain.core_flag;
   }
   const bool busy = vm.state->operation.has_value();
   // A stop that was planned for a hung QEMU is cancelled if that hang is no longer known.
