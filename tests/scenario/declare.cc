@@ -152,6 +152,8 @@ const VmSetters& vm_setters() {
        [](auto& vm, auto& v) {
          vm.domain.virt_type = "kvm";
          vm.domain.cpu = {CpuMode::custom, v, "", true};
+         if (v == "host-model") vm.domain.cpu = {CpuMode::host_model, "", "", false};
+         if (v == "host-passthrough") vm.domain.cpu = {CpuMode::host_passthrough, "", "", false};
        }},
       {"firmware", [](auto& vm, auto& v) { vm.domain.firmware_state = either(v, "yes", "no"); }},
       {"on_guest_shutdown",
@@ -196,10 +198,7 @@ const NodeSetters& node_setters() {
   static const NodeSetters kSetters = {
       {"provides", [](auto& node, auto& v) { node.provides = name_set(v); }},
       {"role", [](auto& node, auto& v) { node.role = value_of<NodeRole>(v); }},
-      {"memory",
-       [](auto& node, auto& v) {
-         node.capacity = Resources{gibibytes(v), 32};
-       }},
+      {"memory", [](auto& node, auto& v) { node.capacity = Resources{gibibytes(v), 32}; }},
       {"labels", [](auto& node, auto& v) { node.labels = labels_in(v); }},
       {"exclusive", [](auto& node, auto& v) { node.exclusive = either(v, "true", "false"); }},
       // Levels are separated by '/', devices of one level by ','.
@@ -229,6 +228,12 @@ const FactSetters& fact_setters() {
          facts.qemu_version = kFaultTolerantQemu - (either(v, "old", "new") ? 1 : 0);
        }},
       {"cpu_models", [](auto& facts, auto& v) { facts.cpu_models = name_set(v); }},
+      {"cpu_vendor", [](auto& facts, auto& v) { facts.cpu_vendor = v; }},
+      {"cpu_features",
+       [](auto& facts, auto& v) {
+         facts.cpu_feature_names = name_set(v);
+         facts.cpu_features = digest_of(v);
+       }},
   };
   return kSetters;
 }
@@ -341,6 +346,9 @@ void Player::add_declaring() {
   const auto keep = [this](const Words& words) { declared_.push_back(words); };
   commands_["vm"] = keep;
   commands_["node"] = keep;
+  commands_["update-host"] = [this](const Words& words) {
+    set_all(fact_setters(), node(word(words, 1)).hypervisor().facts(), words, NodeSetters{});
+  };
   // resource fs exclusive|shared [PARAMETER=VALUE]: declares an OCF resource.
   commands_["resource"] = keep;
   // outlet pdu-a n1: declares one of the PDU outlets that power a node.

@@ -11,6 +11,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/state_digest.h"
+#include "tests/sim/hypervisor.h"
 #include "tests/sim/site_replication.h"
 
 namespace clusterd::sim {
@@ -228,6 +229,10 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   if (const DaemonView view = view_of_(host.id);
       view.known && view.state->vms.contains(request.vm)) {
     const auto& operation = view.state->vms.at(request.vm).operation;
+    // Only a migration that was ordered at feature level 4 or later has this record.
+    if (view.state->vms.at(request.vm).definition.cpu) {
+      check_guest_cpu(host, request.vm, request.target);
+    }
     if (operation) causes_.insert(operation->cause);
     if (operation && operation->cause == Cause::evacuation)
       evacuations_.emplace(request.vm, host.id);
@@ -235,6 +240,19 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_capture_cancelled(host, request.vm, "migrates");
   if (env_.site != nullptr && env_.site->replication(host.id).captures(request.vm)) {
     fail("D7", name_of(host.id) + " " + what + " while it replicates the VM");
+  }
+}
+
+void Checkers::check_guest_cpu(const SimHost& host, VmId vm, NodeId target) {
+  const HostFacts& to = env_.hypervisors.at(target)->facts();
+  const std::string what = name_of(host.id) + " migrates " + name_of(vm) + " to " + name_of(target);
+  if (env_.hypervisors.at(host.id)->facts().cpu_vendor != to.cpu_vendor) {
+    fail("S4", what + ", which has another CPU vendor");
+  }
+  const auto guest = host.domains.find(vm);
+  if (guest != host.domains.end() &&
+      !std::ranges::includes(to.cpu_feature_names, guest->second.cpu_features)) {
+    fail("S4", what + ", which lacks a CPU feature of the guest");
   }
 }
 
@@ -367,8 +385,8 @@ void Checkers::check_fence(const SimHost& host, NodeId target) {
   }
   check_healthy(host, target);
   const DaemonView view = view_of_(host.id);
-  if (const auto vm = view.known ? guest_lost_by_default(*view.state, env_.world.host(target))
-                                 : std::nullopt) {
+  if (const auto vm =
+          view.known ? guest_lost_by_default(*view.state, env_.world.host(target)) : std::nullopt) {
     fail("R22", subject + " by default, although " + name_of(*vm) + " works");
   }
 }

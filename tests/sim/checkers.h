@@ -184,6 +184,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void watch_repair(const char* rule, std::string problem,
                     std::function<std::optional<Defect>()> pending, SimTime waited = {});
   void check_cooldown(const SimHost& host, VmId vm);
+  void check_guest_cpu(const SimHost& host, VmId vm, NodeId target);
   void check_had_fault(const SimHost& host, VmId vm);
   void check_qemu_hung(const SimHost& host, VmId vm);
   void check_armed(const SimHost& host, OpId op, const std::string& what);

@@ -271,6 +271,7 @@ Declarations SimCluster::declarations() const {
 // The rules are set once, because the simulated operators only add others (rule_workload.h).
 void SimCluster::set_hard_rules() {
   for (const auto& [name, vm] : declarations().vms) {
+    if (vm.domain.cpu.mode == CpuMode::host_model) env_.host_models.insert(vm.domain.uuid);
     if (vm.domain.machine == "pc") env_.machine_aliases.insert(vm.domain.uuid);
     for (const Need& need : vm.domain.needs) env_.needs[vm.domain.uuid].insert(need.kind);
     const bool requires_storage =

@@ -198,6 +198,7 @@ void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   host_.guest_shutdowns.erase(vm);
   SimDomain guest = with_devices(SimDomain{.started_by = op}, vm, request);
   guest.replicable = request != nullptr && !request->replicated_disk.empty();
+  if (env_.host_models.contains(vm)) guest.cpu_features = facts_.cpu_feature_names;
   if (env_.machine_aliases.contains(vm) && !facts_.machines.empty()) {
     guest.machine = *facts_.machines.rbegin();
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/condition_workload.h"
@@ -78,6 +79,8 @@ void draw_host_rule(VmDeclaration& vm, std::uint32_t nodes, Prng& prng) {
     placement.allow = {any(), any()};
   } else if (kind == 5) {
     vm.domain.machine = "pc";
+  } else if (kind == 6) {
+    vm.domain.cpu.mode = CpuMode::host_model;
   }
   vm.domain.virt_type = "kvm";
 }
@@ -90,6 +93,10 @@ void draw_host_rules(SimOptions& sim, Prng& prng) {
     facts.cpu_models = {"EPYC"};
     if (number % 2 == 1) facts.machines.insert("pc-q35-9.0");
     if (number % 3 == 1) facts.cpu_models.insert("EPYC-Milan");
+    facts.cpu_vendor = number % 4 == 0 ? "Intel" : "AMD";
+    facts.cpu_feature_names = {"avx2"};
+    if (number % 3 == 0) facts.cpu_feature_names.insert("gfni");
+    facts.cpu_features = digest_of(to_bytes(facts.cpu_feature_names));
   };
   sim.adjust = [nodes = sim.nodes, drawn = prng.next()](Declarations& all) {
     Prng own(drawn);

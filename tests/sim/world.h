@@ -51,6 +51,7 @@ struct SimDomain {
   std::string machine{};       // only if the VM is declared with an alias
   bool replicable = false;     // it was started as a primary or a secondary
   std::optional<SimPairLink> link{};
+  std::set<std::string> cpu_features{};  // of the host on which it started, for host-model
 
   [[nodiscard]] bool agent_responds() const {
     return agent && !hung && !agent_dead && state == DomainState::running;
@@ -282,8 +283,8 @@ struct SimEnv {
   SimFaults faults;
   // by the path of the shared storage
   std::map<std::string, FlatMap<NodeId, HeartbeatSlot>> heartbeats;
-  std::map<VmId, SimImage> images;        // only of the VMs whose disk is on RBD
-  std::map<VmId, SimTime> broken_apps;    // the application fails until then, even after a restart
+  std::map<VmId, SimImage> images;      // only of the VMs whose disk is on RBD
+  std::map<VmId, SimTime> broken_apps;  // the application fails until then, even after a restart
   std::map<VmId, SimSlowBoot> slow_boots;
   std::map<VmId, SimTime> locked_images;  // every start of the VM fails until then
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
@@ -292,6 +293,7 @@ struct SimEnv {
   std::set<VmId> storage_users;   // have a disk file, or require the storage with heartbeats
   bool had_storage_hang = false;  // while a guest used that storage
   std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
+  std::set<VmId> host_models;      // these VMs start with the CPU features of their host
   std::set<VmId> machine_aliases;  // these VMs start with the newest machine type of their host
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations

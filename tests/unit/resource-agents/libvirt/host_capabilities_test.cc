@@ -125,4 +125,34 @@ TEST_CASE("host capabilities: invalid and unrelated XML leave the facts unchange
   }
 }
 
+TEST_CASE("host capabilities: the processor has a signature and address bits") {
+  const HostFacts facts = read("kvm",
+                               "<capabilities><host><cpu><signature family='25' model='17' "
+                               "stepping='1'/><maxphysaddr mode='emulate' bits='52'/></cpu></host>"
+                               "</capabilities>",
+                               "");
+  CHECK(facts.cpu_signature == "25/17");
+  CHECK(facts.address_bits == 52);
+}
+
+TEST_CASE("host capabilities: the features do not depend on the base model") {
+  const auto feature = [](const std::string& policy, const std::string& name) {
+    return "<feature policy='" + policy + "' name='" + name + "'/>";
+  };
+  const auto on_x86 = [](const std::string& inside) {
+    return host_model(inside).insert(std::string("<domainCapabilities>").size(),
+                                     "<arch>x86_64</arch>");
+  };
+  const std::string older = "<cpu>" + feature("require", "avx2") + "</cpu>";
+  const std::string newer = "<cpu>" + feature("require", "avx2") + feature("require", "gfni") +
+                            feature("require", "la57") + feature("disable", "mpx") + "</cpu>";
+  const Names expected{"avx2", "gfni"};
+  CHECK(host_model_features(on_x86(feature("require", "gfni")), older) == expected);
+  CHECK(host_model_features(on_x86("<maxphysaddr limit='52'/>" + feature("disable", "la57")),
+                            newer) == expected);
+  CHECK(host_model_features(on_x86(feature("require", "gfni")), "<cpu").empty());
+  CHECK(base_model_query(on_x86("")) == "<cpu><arch>x86_64</arch><model>EPYC</model></cpu>");
+  CHECK(base_model_query(host_model("")).empty());
+}
+
 }  // namespace host_capabilities_test

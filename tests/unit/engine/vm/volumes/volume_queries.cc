@@ -1,8 +1,10 @@
 // Tests the queries on volumes, and the rules that they impose on the configuration (V13).
 #include "clusterd/engine/admin/commands/validate_change.h"
+#include "clusterd/engine/vm/constraints/cpu_features.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/storage_config.h"
+#include "clusterd/notices/volumes.h"
 #include "tests/support/volume_records.h"
 
 namespace volume_queries_test {
@@ -196,6 +198,21 @@ TEST_CASE_METHOD(Recorded, "volumes: a new VM gets the best CPU model that all h
   CHECK(report_storage(state()).hosts.cpu == "Westmere");
   node_declaration("n3").role = NodeRole::quorum;
   CHECK(report_storage(state()).hosts.cpu == "EPYC");
+}
+
+TEST_CASE_METHOD(Recorded, "volumes: a new VM gets CPU features only with KVM") {
+  const std::string virt_type = GENERATE("kvm", "qemu");
+  state().feature_level = 4;
+  HostFacts facts;
+  facts.virt_type = virt_type;
+  facts.cpu_vendor = "AMD";
+  facts.cpu_models = {"EPYC-IBPB", "Haswell-noTSX-IBRS"};
+  facts.cpu_feature_names = {"avx2", "virt-ssbd"};
+  for (const char* name : {"n1", "n2", "n3"}) store_facts(state(), node_id(name), facts);
+  const HostDefaults defaults = report_storage(state()).hosts;
+  CHECK(defaults.cpu == "EPYC-IBPB");
+  CHECK(defaults.first_cpu == "Haswell-noTSX-IBRS");
+  CHECK(defaults.cpu_features.contains("virt-ssbd") == (virt_type == "kvm"));
 }
 
 }  // namespace volume_queries_test
