@@ -87,6 +87,7 @@ void sanitize(HostFacts& facts) {
   sanitize(facts.machines);
   sanitize(facts.virt_type);
   sanitize(facts.version);
+  sanitize(facts.host_name);
   sanitize(facts.total);
   while (facts.firmware_keys.size() > kFirmwareKeyLimit) {
     facts.firmware_keys.erase(facts.firmware_keys.begin());

@@ -241,7 +241,7 @@ struct RepositoryAccess {
   std::string name;
   Repository declaration;
   std::uint64_t bandwidth = 0;  // this job's share, in KiB/s; 0: unlimited
-  // The names of the nodes that are confirmed dead. Their locks in the repository are stale.
+  // The host names of the nodes that are confirmed dead. Their locks in the repository are stale.
   std::set<std::string> dead_nodes;
 
   CLUSTERD_FIELDS(s.name, s.declaration, s.bandwidth, s.dead_nodes);

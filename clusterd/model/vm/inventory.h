@@ -12,6 +12,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/base/uuid.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
@@ -99,14 +100,16 @@ struct HostFacts {
   std::set<std::string> cpu_feature_names{};
   std::string cpu_signature{};     // family and model of the processor, as "25/1"; empty: unknown
   std::uint32_t address_bits = 0;  // physical ones; 0: unknown
+  std::string host_name{};  // the kernel's, which restic writes into its locks; empty: unknown
+  Uuid system_uuid{};       // from the host's firmware; zero: unknown
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
                   s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor,
                   s.qemu_version, s.margin, s.libvirt_version, s.cpu_feature_names, s.cpu_signature,
-                  s.address_bits);
+                  s.address_bits, s.host_name, s.system_uuid);
   static constexpr std::size_t known_at(std::uint32_t level) {
-    return level < 3 ? 17 : level < 4 ? 18 : 23;
+    return level < 3 ? 17 : level < 4 ? 18 : 25;
   }
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };

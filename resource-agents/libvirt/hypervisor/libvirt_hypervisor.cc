@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 #include <libvirt/libvirt.h>
+#include <sys/utsname.h>
 
 #include <atomic>
 #include <mutex>
@@ -328,6 +329,7 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
   listing.reply.facts.may_sleep = options.may_sleep;
   listing.reply.facts.watchdog = options.watchdog;
   listing.reply.facts.version = options.version;
+  if (utsname host{}; ::uname(&host) == 0) listing.reply.facts.host_name = host.nodename;
   if (const auto keys = firmware.keys()) {
     listing.reply.facts.firmware_keys = keys.value().ids();
   } else {

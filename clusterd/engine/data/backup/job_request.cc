@@ -24,9 +24,14 @@ RepositoryAccess access_to(const ClusterState& state, const std::string& name, B
     const std::uint32_t shares = is_exclusive(kind) ? 1 : repository.parallel_jobs;
     access.bandwidth = std::uint64_t{*repository.bandwidth} * 1024 / shares;
   }
+  // Only the whole name identifies a host: another cluster's n1.example.org may share the
+  // repository. Nodes report it from feature level 4 on.
+  std::set<std::string> alive;
   for (const auto& [id, node] : state.nodes) {
-    if (counts_as_dead(state, node)) access.dead_nodes.insert(node.name);
+    const std::string& host = node.facts.host_name.empty() ? node.name : node.facts.host_name;
+    (counts_as_dead(state, node) ? access.dead_nodes : alive).insert(host);
   }
+  for (const std::string& host : alive) access.dead_nodes.erase(host);
   return access;
 }
 
