@@ -7,7 +7,6 @@
 #include "clusterd/backup/freeze.h"
 #include "clusterd/backup/mover_job.h"
 #include "clusterd/backup/protocol/from_model.h"
-#include "clusterd/base/text.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
@@ -53,7 +52,7 @@ class BackupRun {
         firmware_(context.options.firmware, context.options.state_dir, context.log),
         options_(mover_options(context)) {
     if (job.quiesce == Quiesce::never) return;
-    freeze_.emplace(context.session, context.options.uri, job.vm.id, [this] {
+    freeze_.emplace(context, job.vm.id, [this] {
       // The repetition of the job needs the freeze intent.
       if (!is_unrecorded_) hooks_.post(GuestThawed{job_.vm.id, true, ""});
     });
@@ -191,17 +190,22 @@ class BackupRun {
   EarlyEnd fix_instant() {
     if (!freeze_) return end_unless(capture_->begin(), BackupError::capture_failed);
     const bool required = job_.quiesce == Quiesce::require;
-    const auto asked = libvirt::Clock::now();
-    Status quiesced = freeze_->freeze();
-    const Status begun = quiesced || !required ? capture_->begin() : ok_status();
-    const Status held = freeze_->thaw();
+    const bool captures = (freeze_->freeze(required) || !required) && !context_.cancelled();
+    const Status begun = captures ? capture_->begin() : ok_status();
+    Status space = ok_status();
+    const Status quiesced = freeze_->thaw([&] {
+      if (captures && begun) space = capture_->renew_reserve();
+      return !space || context_.cancelled();
+    });
     if (!begun) return end_unless(begun, BackupError::capture_failed);
-    if (quiesced) {
-      result_.frozen_for = std::chrono::ceil<Duration>(libvirt::Clock::now() - asked);
-      quiesced = held;
+    if (!space || context_.cancelled()) {
+      // The job ends only with the thaw, for which neither the guest's writes nor a migration must
+      // wait. The caller repeats this until it succeeds.
+      (void)block::end_capture(context_.session, context_.directory);
+      return space ? failed_job(BackupError::cancelled, "")
+                   : end_unless(space, BackupError::scratch_full);
     }
-    result_.quiesced = quiesced.ok();
-    if (!quiesced) result_.detail = sanitize_line(quiesced.error().message, kBackupDetailLimit);
+    freeze_->describe(result_);
     return required ? end_unless(quiesced, BackupError::freeze_failed) : std::nullopt;
   }
 

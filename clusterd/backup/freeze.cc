@@ -5,8 +5,12 @@
 
 #include <cerrno>
 #include <filesystem>
+#include <future>
 #include <nlohmann/json.hpp>
 
+#include "clusterd/backup/copy_only.h"
+#include "clusterd/base/text.h"
+#include "clusterd/model/data/freeze_limits.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/try_lock.h"
 #include "resource-agents/block/guest/active_domain.h"
@@ -17,15 +21,26 @@
 namespace clusterd::backup {
 namespace {
 
-constexpr Duration kFreezeTimeout{30'000};
 constexpr Duration kAgentStatusTimeout{3000};
+constexpr Duration kConnectTimeout{3000};
+// Windows can take long to start a program.
+constexpr Duration kCopyOnlyTimeout{30'000};
+constexpr Duration kFreezePoll{100};
 constexpr std::chrono::minutes kBootTime{3};
-constexpr Duration kThawTimeout{3000};
 
-libvirt::AgentReply<std::string> ask_agent(libvirt::Session& session, VmId vm, const char* command,
-                                           Duration timeout) {
-  return libvirt::run_agent_command(session, vm, nlohmann::json{{"execute", command}}.dump(),
-                                    timeout);
+libvirt::AgentReply<std::string> ask_status(libvirt::Session& session, VmId vm) {
+  return libvirt::run_agent_command(session, vm, R"({"execute":"guest-fsfreeze-status"})",
+                                    kAgentStatusTimeout);
+}
+
+libvirt::AgentReply<std::string> send_thaw(libvirt::Session& session, VmId vm) {
+  return libvirt::run_freeze_command(session, vm, R"({"execute":"guest-fsfreeze-thaw"})",
+                                     kGuestThawTimeout);
+}
+
+bool has_replied(const libvirt::AgentReply<std::string>& reply) {
+  const auto* failure = std::get_if<libvirt::AgentFailure>(&reply);
+  return failure == nullptr || failure->kind == libvirt::AgentFailure::Kind::rejected;
 }
 
 Status status_of(const libvirt::AgentReply<std::string>& reply) {
@@ -41,7 +56,7 @@ bool agent_returned(const libvirt::AgentReply<std::string>& reply, const nlohman
 }
 
 Status require_thawed(libvirt::Session& session, VmId vm) {
-  const auto reply = ask_agent(session, vm, "guest-fsfreeze-status", kAgentStatusTimeout);
+  const auto reply = ask_status(session, vm);
   if (Status answered = status_of(reply); !answered) return answered;
   if (agent_returned(reply, "thawed")) return ok_status();
   return Error{"the guest's file systems are frozen"};
@@ -51,10 +66,6 @@ Status require_thawed(libvirt::Session& session, VmId vm) {
 std::string live_xml_of(const libvirt::Domain& domain) {
   const libvirt::Text xml(domain ? virDomainGetXMLDesc(domain.get(), 0) : nullptr);
   return xml ? xml.get() : "";
-}
-
-bool has_agent_channel(const std::string& xml) {
-  return xml.find("org.qemu.guest_agent.0") != std::string::npos;
 }
 
 std::string marks_directory(const std::string& run_dir) {
@@ -103,20 +114,20 @@ Status forget_freeze(const std::string& run_dir, VmId vm) {
 }
 
 Status thaw_guest(libvirt::Session& session, VmId vm) {
-  if (Status up = session.ensure(libvirt::Clock::now() + kThawTimeout); !up) return up;
-  const auto reply = ask_agent(session, vm, "guest-fsfreeze-thaw", kThawTimeout);
-  const auto* failure = std::get_if<libvirt::AgentFailure>(&reply);
-  if (failure == nullptr || failure->kind == libvirt::AgentFailure::Kind::rejected) {
-    return require_thawed(session, vm);
-  }
+  if (Status up = session.ensure(libvirt::Clock::now() + kConnectTimeout); !up) return up;
+  // Repeated thaws of a hung guest would suspend the health checks that detect its hang.
+  auto reply = ask_status(session, vm);
+  if (has_replied(reply)) reply = send_thaw(session, vm);
+  if (has_replied(reply)) return require_thawed(session, vm);
   const std::string xml = live_xml_of(libvirt::find_domain(session, vm));
-  return xml.empty() || has_agent_channel(xml) ? status_of(reply) : ok_status();
+  return xml.empty() || libvirt::has_agent_channel(xml) ? status_of(reply) : ok_status();
 }
 
 bool agent_is_starting(libvirt::Session& session, VmId vm) {
   const libvirt::Domain domain = libvirt::find_domain(session, vm);
   const std::string xml = live_xml_of(domain);
-  if (!has_agent_channel(xml) || libvirt::read_domain_facts(xml).agent_connected) return false;
+  if (!libvirt::has_agent_channel(xml) || libvirt::read_domain_facts(xml).agent_connected)
+    return false;
   std::error_code unknown;
   const auto started = std::filesystem::last_write_time(
       std::string("/run/libvirt/qemu/") + virDomainGetName(domain.get()) + ".pid", unknown);
@@ -124,19 +135,40 @@ bool agent_is_starting(libvirt::Session& session, VmId vm) {
          std::chrono::abs(std::filesystem::file_time_type::clock::now() - started) < kBootTime;
 }
 
+GuestFreeze::GuestFreeze(const block::JobContext& job, VmId vm, std::function<void()> on_thawed)
+    : job_(job), vm_(vm), on_thawed_(std::move(on_thawed)), session_(job.options.uri, calls_) {}
+
 GuestFreeze::~GuestFreeze() {
-  if (!released_) (void)thaw();  // the failure only describes the consistency of the capture
+  // The failure only describes the consistency of the capture.
+  if (!released_) (void)thaw([] { return true; });
 }
 
-Status GuestFreeze::freeze() {
+Status GuestFreeze::freeze(bool is_required) {
+  return quiesced_ = try_freeze(is_required);
+}
+
+Status GuestFreeze::try_freeze(bool is_required) {
+  if (Status up = session_.ensure(libvirt::Clock::now() + kConnectTimeout); !up) return up;
   // A silent agent gets no freeze, which it might perform later. Nor does a guest that another
   // program has frozen, which is then not thawed either.
   if (Status ready = require_thawed(session_, vm_); !ready) return ready;
-  auto mark = create_mark(session_.run_dir(), vm_);
+  copy_only_ = ensure_copy_only(
+      [this](const std::string& json) {
+        return libvirt::run_agent_command(session_, vm_, json, kCopyOnlyTimeout);
+      },
+      [this, end = libvirt::Clock::now() + kCopyOnlyTimeout] {
+        std::this_thread::sleep_for(kFreezePoll);
+        return !job_.cancelled() && libvirt::Clock::now() < end;
+      });
+  if (!copy_only_ && !is_required) return copy_only_;
+  if (job_.cancelled()) return Error{"the job was cancelled"};
+  auto mark = create_mark(job_.session.run_dir(), vm_);
   if (!mark) return mark.error();
   mark_ = std::move(mark).value();
   may_be_frozen_ = true;
-  const auto reply = ask_agent(session_, vm_, "guest-fsfreeze-freeze", kFreezeTimeout);
+  frozen_at_ = libvirt::Clock::now();
+  const auto reply = libvirt::run_freeze_command(
+      session_, vm_, R"({"execute":"guest-fsfreeze-freeze"})", kGuestFreezeTimeout);
   if (Status answered = status_of(reply); !answered) return answered;
   // The agent returns the number of file systems that it has frozen.
   if (agent_returned(reply, 0)) return Error{"the guest agent has found no file system to freeze"};
@@ -145,32 +177,44 @@ Status GuestFreeze::freeze() {
 
 void GuestFreeze::on_thawed() {
   // A mark that remains only causes a needless thaw after the next exit of the daemon.
-  ::unlink(mark_path(session_.run_dir(), vm_).c_str());
+  ::unlink(mark_path(job_.session.run_dir(), vm_).c_str());
   mark_.reset();
   on_thawed_();
 }
 
-Status GuestFreeze::thaw() {
+Status GuestFreeze::thaw(const std::function<bool()>& gives_up) {
   released_ = true;
   if (!may_be_frozen_) {
     on_thawed_();
-    return Error{"the guest was not frozen"};
+    return quiesced_ ? Error{"the guest was not frozen"} : quiesced_;
   }
-  // Windows thaws by itself after 10 s, and then rejects this command.
-  const Status held = status_of(ask_agent(session_, vm_, "guest-fsfreeze-thaw", kThawTimeout));
-  if (held && require_thawed(session_, vm_)) {
-    on_thawed();
-    return held;
-  }
-  retries_ = std::jthread([this](const std::stop_token& stop) {
-    libvirt::CallCounter calls;
-    libvirt::Session session(uri_, calls);
+  std::promise<Status> promise;
+  std::future<Status> held = promise.get_future();
+  thawing_ = std::jthread([this, reply = std::move(promise)](const std::stop_token& stop) mutable {
+    // Windows thaws by itself after 10 s, and then rejects this command.
+    const Status first = status_of(send_thaw(session_, vm_));
+    const bool is_thawed = first && require_thawed(session_, vm_);
+    if (is_thawed) on_thawed();
+    reply.set_value(first);
+    if (is_thawed) return;
     do {
-      if (thaw_guest(session, vm_)) return on_thawed();
+      if (thaw_guest(session_, vm_)) return on_thawed();
       std::this_thread::sleep_for(Duration(250));
     } while (!stop.stop_requested());
   });
-  return held;
+  while (held.wait_for(kFreezePoll) != std::future_status::ready) {
+    if (gives_up()) return quiesced_ = Error{"the guest has not confirmed the thaw yet"};
+  }
+  if (!quiesced_) return quiesced_;
+  frozen_for_ = std::chrono::ceil<Duration>(libvirt::Clock::now() - frozen_at_);
+  return quiesced_ = held.get();
+}
+
+void GuestFreeze::describe(BackupResult& result) const {
+  result.quiesced = quiesced_.ok();
+  result.frozen_for = frozen_for_;
+  const Status& problem = quiesced_ ? copy_only_ : quiesced_;
+  if (!problem) result.detail = sanitize_line(problem.error().message, kBackupDetailLimit);
 }
 
 }  // namespace clusterd::backup

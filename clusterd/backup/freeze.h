@@ -5,11 +5,12 @@
 #include <set>
 #include <string>
 #include <thread>
-#include <utility>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/data/backup.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/os/descriptor.h"
+#include "resource-agents/block/job/job_context.h"
 #include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::backup {
@@ -37,31 +38,39 @@ namespace clusterd::backup {
 class GuestFreeze {
  public:
   // Calls `on_thawed` at most once, on any thread: when the guest is known not to be frozen by this
-  // object, and will not be. `uri` is that of `session`.
-  GuestFreeze(libvirt::Session& session, std::string uri, VmId vm, std::function<void()> on_thawed)
-      : session_(session), uri_(std::move(uri)), vm_(vm), on_thawed_(std::move(on_thawed)) {}
+  // object, and will not be.
+  GuestFreeze(const block::JobContext& job, VmId vm, std::function<void()> on_thawed);
   // Waits for the current attempt to thaw the guest, and makes no further one.
   ~GuestFreeze();
   GuestFreeze(const GuestFreeze&) = delete;
   GuestFreeze& operator=(const GuestFreeze&) = delete;
 
-  // Fails if the guest has not confirmed the freeze of a file system. It may still freeze later.
-  [[nodiscard]] Status freeze();
-  // Fails unless the guest was frozen until this call. If the agent does not report `thawed`, a
-  // thread keeps trying.
-  Status thaw();
+  // Fails if the guest has not confirmed the freeze of a file system. It may still freeze later. A
+  // guest whose own backups the freeze may break (copy_only.h) is frozen only if `is_required`.
+  [[nodiscard]] Status freeze(bool is_required);
+  // Fails unless the guest was frozen until this call. Also fails as soon as `gives_up`, which is
+  // polled, returns true. Until the agent reports `thawed`, a thread keeps trying.
+  Status thaw(const std::function<bool()>& gives_up);
+  // Sets `quiesced`, `detail` and `frozen_for` after both calls.
+  void describe(BackupResult& result) const;
 
  private:
+  [[nodiscard]] Status try_freeze(bool is_required);
   void on_thawed();
 
-  libvirt::Session& session_;
-  const std::string uri_;
+  const block::JobContext& job_;
   const VmId vm_;
   const std::function<void()> on_thawed_;
-  Descriptor mark_;  // see marked_guests()
+  libvirt::CallCounter calls_;
+  libvirt::Session session_;  // thaw() passes it to `thawing_`
+  Descriptor mark_;           // see marked_guests()
   bool may_be_frozen_ = false;
   bool released_ = false;  // thaw() was called
-  std::jthread retries_;
+  Status quiesced_ = ok_status();
+  Status copy_only_ = ok_status();
+  libvirt::Clock::time_point frozen_at_;
+  Duration frozen_for_{0};
+  std::jthread thawing_;
 };
 
 }  // namespace clusterd::backup

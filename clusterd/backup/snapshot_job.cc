@@ -9,7 +9,6 @@
 #include "clusterd/backup/freeze.h"
 #include "clusterd/backup/mover_job.h"
 #include "clusterd/backup/restore_guest.h"
-#include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "resource-agents/block/capture/capture.h"
@@ -42,10 +41,8 @@ class SnapshotJob {
       : context_(context), steady_(context), job_(request), tag_(request.snapshot->tag()) {
     steady_.cancelled = [] { return false; };
     if (request.quiesce == Quiesce::never) return;
-    freeze_.emplace(context.session, context.options.uri, request.vm.id,
-                    [&hooks, vm = request.vm.id] {
-                      hooks.post(GuestThawed{vm, true, ""});
-                    });
+    freeze_.emplace(context, request.vm.id,
+                    [&hooks, vm = request.vm.id] { hooks.post(GuestThawed{vm, true, ""}); });
   }
 
   BackupResult run() {
@@ -182,13 +179,11 @@ class SnapshotJob {
       if (!arguments) return arguments.error();
       actions.push_back({{"type", "blockdev-snapshot-internal-sync"}, {"data", arguments.value()}});
     }
-    Status quiesced = freeze_ ? freeze_->freeze() : ok_status();
+    if (freeze_) (void)freeze_->freeze(false);  // the result has the failure
     const Status created = run_in_qemu("transaction", {{"actions", actions}});
     if (!freeze_) return created;
-    const Status held = freeze_->thaw();
-    if (quiesced) quiesced = held;
-    result_.quiesced = quiesced.ok();
-    if (!quiesced) result_.detail = sanitize_line(quiesced.error().message, kBackupDetailLimit);
+    (void)freeze_->thaw(context_.cancelled);
+    freeze_->describe(result_);
     return created;
   }
 

@@ -92,6 +92,8 @@ CLUSTERD_NOTICE(backup_full_read, (vm, reason),
                 "The backup of {vm} has read a disk in full ({reason})");
 CLUSTERD_NOTICE(backup_not_quiesced, (vm, detail),
                 "The restore point of {vm} is only crash-consistent{detail:?: %}");
+CLUSTERD_NOTICE(backup_not_copy_only, (vm, detail),
+                "{vm} was frozen because of `quiesce: require`, although {detail}");
 CLUSTERD_NOTICE(backup_thaw_failed, (vm, detail), "Cannot thaw {vm}: {detail}");
 
 }  // namespace clusterd::notice

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::size_t kMaxBackupRows = 30;  // further VMs are listed only by name
 
-// A successful backup has a detail only if the guest should have been frozen, but was not.
+// A successful backup has a detail only if its freeze has failed, or was not copy-only.
 bool has_failed_freeze(const Json& job) {
   return job.at("kind") == yaml_value(BackupJobKind::backup) &&
          !job.at("result").at("detail").is_null();

@@ -422,7 +422,9 @@ void ProbeScheduler::query_freeze_status(VmId vm, Watch& watch) {
     if (current == nullptr) return;
     const auto* status = std::get_if<std::string>(&reply);
     current->freeze_query_pending = false;
-    current->frozen = status != nullptr && status->find("\"frozen\"") != std::string::npos;
+    current->frozen = status != nullptr
+                          ? status->find("\"frozen\"") != std::string::npos
+                          : std::get<AgentFailure>(reply).kind == AgentFailure::Kind::frozen;
   };
   agent_.command(vm, R"({"execute":"guest-fsfreeze-status"})", kFreezeTimeout,
                  [inbox = reactor_.inbox(), on_status](const AgentReply<std::string>& reply) {

@@ -60,9 +60,10 @@ std::string format_backup_problems(const BackupReport& backups, ClusterTime now,
     }
     for (const auto* series : {&vm.backup, &vm.test, &vm.copy}) add_series(*series);
     const auto& point = vm.backup.success;
-    if (!point || !point->result || point->result->quiesced || point->result->detail.empty())
-      continue;
-    add(false, notice::backup_not_quiesced(vm.name, point->result->detail));
+    if (!point || !point->result || point->result->detail.empty()) continue;
+    add(false, point->result->quiesced
+                   ? notice::backup_not_copy_only(vm.name, point->result->detail)
+                   : notice::backup_not_quiesced(vm.name, point->result->detail));
   }
   for (const RepositoryReport& repository : backups.repositories) {
     for (const auto* series : {&repository.check, &repository.prune, &repository.scan})

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <memory>
+#include <mutex>
 #include <set>
 #include <string_view>
 #include <tuple>
@@ -40,8 +41,7 @@ template <class Call>
 auto call_agent(Session& session, const char* name, VmId vm, const Call& call) {
   const auto met_pause = [](const auto&) { return last_error_code() == VIR_ERR_OPERATION_INVALID; };
   const auto attempt = [&] {
-    return outside_brief_pause(
-        vm, [&] { return session.call(name, call); }, met_pause);
+    return outside_brief_pause(vm, [&] { return session.call(name, call); }, met_pause);
   };
   return between_checkpoints(vm, attempt, met_pause);
 }
@@ -54,6 +54,40 @@ bool is_frozen(Session& session, virDomainPtr domain, Duration timeout) {
                                               whole_seconds(timeout), 0));
   return status && contains(status.get(), "\"frozen\"");
 }
+
+// Exists during a call of run_freeze_command().
+class FreezeCall {
+ public:
+  explicit FreezeCall(VmId vm) : vm_(vm) {
+    const std::lock_guard lock(calls().mutex);
+    calls().vms.insert(vm);
+  }
+  ~FreezeCall() {
+    const std::lock_guard lock(calls().mutex);
+    calls().vms.erase(calls().vms.find(vm_));
+  }
+  FreezeCall(const FreezeCall&) = delete;
+  FreezeCall& operator=(const FreezeCall&) = delete;
+
+  static std::optional<AgentFailure> blocks(VmId vm) {
+    const std::lock_guard lock(calls().mutex);
+    if (!calls().vms.contains(vm)) return std::nullopt;
+    return AgentFailure{AgentFailure::Kind::frozen, "the guest is being frozen or thawed"};
+  }
+
+ private:
+  struct Calls {
+    std::mutex mutex;
+    std::multiset<VmId> vms;
+  };
+  // It is never destroyed, because an abandoned thread may outlive main().
+  static Calls& calls() {
+    static auto* const all = new Calls;
+    return *all;
+  }
+
+  const VmId vm_;
+};
 
 struct FreeInterfaces {
   virDomainInterfacePtr* list = nullptr;
@@ -70,6 +104,26 @@ std::set<std::string> macs_of(Session& session, virDomainPtr domain) {
   session.count("virDomainGetXMLDesc");
   const Text xml(virDomainGetXMLDesc(domain, 0));
   return xml ? read_domain_facts(xml.get()).macs : std::set<std::string>();
+}
+
+AgentReply<std::string> send_to_agent(Session& session, VmId vm, const std::string& json,
+                                      Duration timeout) {
+  const Domain domain = find_domain(session, vm);
+  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
+  if (!set_agent_timeout(session, domain.get(), timeout))
+    return last_agent_failure(kCannotSetTimeout);
+  const RelaxAgentTimeout relax{session, domain.get()};
+  const Text reply(call_agent(session, "virDomainQemuAgentCommand", vm, [&] {
+    return virDomainQemuAgentCommand(domain.get(), json.c_str(), whole_seconds(timeout), 0);
+  }));
+  if (reply) return std::string(reply.get());
+  AgentFailure failed = last_agent_failure("guest agent command failed");
+  const bool maybe_frozen =
+      failed.kind == AgentFailure::Kind::rejected && contains(failed.detail, "disabled");
+  if (maybe_frozen && is_frozen(session, domain.get(), timeout)) {
+    failed.kind = AgentFailure::Kind::frozen;
+  }
+  return failed;
 }
 
 }  // namespace
@@ -102,6 +156,10 @@ bool is_automatic_address(std::string_view interface, std::string_view text) {
   return is_in("fe80::/10") || (loopback && (is_in("127.0.0.0/8") || is_in("::1")));
 }
 
+bool has_agent_channel(const std::string& xml) {
+  return contains(xml, "org.qemu.guest_agent.0");
+}
+
 int whole_seconds(Duration length) {
   return std::max(1, static_cast<int>((length.count() + 999) / 1000));
 }
@@ -116,6 +174,7 @@ RelaxAgentTimeout::~RelaxAgentTimeout() {
 }
 
 AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
+  if (auto blocked = FreezeCall::blocks(vm)) return *blocked;
   const Domain domain = find_domain(session, vm);
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   const int id = static_cast<int>(virDomainGetID(domain.get()));
@@ -135,25 +194,18 @@ AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
 
 AgentReply<std::string> run_agent_command(Session& session, VmId vm, const std::string& json,
                                           Duration timeout) {
-  const Domain domain = find_domain(session, vm);
-  if (!domain) return last_agent_failure("cannot find domain " + vm.str());
-  if (!set_agent_timeout(session, domain.get(), timeout))
-    return last_agent_failure(kCannotSetTimeout);
-  const RelaxAgentTimeout relax{session, domain.get()};
-  const Text reply(call_agent(session, "virDomainQemuAgentCommand", vm, [&] {
-    return virDomainQemuAgentCommand(domain.get(), json.c_str(), whole_seconds(timeout), 0);
-  }));
-  if (reply) return std::string(reply.get());
-  AgentFailure failed = last_agent_failure("guest agent command failed");
-  const bool maybe_frozen =
-      failed.kind == AgentFailure::Kind::rejected && contains(failed.detail, "disabled");
-  if (maybe_frozen && is_frozen(session, domain.get(), timeout)) {
-    failed.kind = AgentFailure::Kind::frozen;
-  }
-  return failed;
+  if (auto blocked = FreezeCall::blocks(vm)) return *blocked;
+  return send_to_agent(session, vm, json, timeout);
+}
+
+AgentReply<std::string> run_freeze_command(Session& session, VmId vm, const std::string& json,
+                                           Duration timeout) {
+  const FreezeCall call(vm);
+  return send_to_agent(session, vm, json, timeout);
 }
 
 AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm, Duration timeout) {
+  if (auto blocked = FreezeCall::blocks(vm)) return *blocked;
   const Domain domain = find_domain(session, vm);
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   if (!set_agent_timeout(session, domain.get(), timeout))

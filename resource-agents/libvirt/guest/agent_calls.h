@@ -19,6 +19,9 @@ namespace clusterd::libvirt {
 // IPv6 link-local address.
 [[nodiscard]] bool is_automatic_address(std::string_view interface, std::string_view text);
 
+// Returns whether a domain's XML has the channel for a guest agent.
+[[nodiscard]] bool has_agent_channel(const std::string& xml);
+
 // Rounds up to whole seconds, the unit of libvirt's agent timeouts. Returns at least 1.
 [[nodiscard]] int whole_seconds(Duration length);
 
@@ -40,6 +43,11 @@ struct RelaxAgentTimeout {
 [[nodiscard]] AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout);
 [[nodiscard]] AgentReply<std::string> run_agent_command(Session& session, VmId vm,
                                                         const std::string& json, Duration timeout);
+// Like run_agent_command(), for a freeze or a thaw, which can take minutes. Meanwhile, the other
+// calls of this process to that agent fail at once as `frozen`. They would otherwise each occupy a
+// thread and one of libvirtd's workers for 30 s, and not show that the guest is frozen.
+[[nodiscard]] AgentReply<std::string> run_freeze_command(Session& session, VmId vm,
+                                                         const std::string& json, Duration timeout);
 [[nodiscard]] AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm,
                                                                   Duration timeout);
 [[nodiscard]] AgentReply<GuestIoCounters> read_output(Session& session, VmId vm);

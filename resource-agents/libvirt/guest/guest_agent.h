@@ -23,7 +23,7 @@ struct AgentFailure {
     // the guest has failed.
     unresponsive,
     rejected,  // the agent is alive and replied with an error
-    frozen,    // the guest's file systems are frozen, usually for a backup
+    frozen,    // the guest's file systems are frozen, or this process is freezing or thawing them
     // The guest is not at fault: libvirt is busy or unreachable, another client is using the agent,
     // or the domain is paused or absent.
     not_sent,
@@ -35,6 +35,9 @@ struct AgentFailure {
 
 template <class T>
 using AgentReply = std::variant<T, AgentFailure>;
+
+// Sends one JSON command to the agent of one guest, and blocks until the reply or a timeout.
+using AgentCommand = std::function<AgentReply<std::string>(const std::string& json)>;
 
 struct AgentAlive {};
 

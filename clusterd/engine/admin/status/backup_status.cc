@@ -16,12 +16,24 @@
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/time_window.h"
+#include "clusterd/model/data/freeze_limits.h"
 #include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/repositories.h"
 
 namespace clusterd {
 namespace {
+
+// A job that has stored nothing yet may still be waiting for a slow guest.
+Duration longest_freeze(const ClusterState& state, const FreezeIntent& intent) {
+  const auto job = state.backups.jobs.find(intent.job);
+  if (job == state.backups.jobs.end() || !job->second.run) return kFreezeAlarmAfter;
+  const BackupRun& run = *job->second.run;
+  const Member* member = member_of(state, run.executor.node);
+  const bool waits =
+      member != nullptr && member->incarnation == run.incarnation && run.progress.done == 0;
+  return waits ? kGuestFreezeTimeout + kGuestThawTimeout : kFreezeAlarmAfter;
+}
 
 constexpr Duration kMinBackupGrace = std::chrono::minutes(2);
 constexpr Duration kMaxBackupGrace = std::chrono::hours(24);
@@ -147,7 +159,8 @@ class BackupReporter {
     const VmId& id = declaration.domain.uuid;
     VmBackupReport report{.name = name};
     const auto freeze = state_.backups.freezes.find(id);
-    if (freeze != state_.backups.freezes.end() && now_ - freeze->second.since > kFreezeAlarmAfter) {
+    if (freeze != state_.backups.freezes.end() &&
+        now_ - freeze->second.since > longest_freeze(state_, freeze->second)) {
       report.frozen_since = freeze->second.since;
     }
     const auto found = state_.backups.vms.find(id);

@@ -277,8 +277,9 @@ std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutc
     notices.push_back(notice::backup_full_read(subject, yaml_value(*result.full_read)));
   }
   if (result.difference) notices.push_back(describe_difference(subject, result));
-  if (!result.quiesced && !result.detail.empty()) {
-    notices.push_back(notice::backup_not_quiesced(subject, result.detail));
+  if (!result.detail.empty()) {
+    notices.push_back(result.quiesced ? notice::backup_not_copy_only(subject, result.detail)
+                                      : notice::backup_not_quiesced(subject, result.detail));
   }
   return notices;
 }
