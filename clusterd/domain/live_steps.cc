@@ -37,12 +37,12 @@ std::map<std::uint64_t, std::uint64_t> cell_sizes(const pugi::xml_node& domain) 
 
 // Gives each cell the whole steps that it lacks, and the first cell the remainder.
 LiveSteps add_memory(const pugi::xml_node& live, const pugi::xml_node& declared,
-                     std::uint64_t bytes) {
+                     std::uint64_t bytes, std::uint64_t step) {
   auto wanted = cell_sizes(declared);
   std::map<std::uint64_t, std::uint64_t> shares;
   for (const auto& [cell, size] : cell_sizes(live)) {
     const std::uint64_t lacking = wanted[cell] - std::min(wanted[cell], size);
-    shares[cell] = std::min(bytes, lacking / kLiveMemoryStep * kLiveMemoryStep);
+    shares[cell] = std::min(bytes, lacking / step * step);
     bytes -= shares[cell];
   }
   shares[0] += bytes;
@@ -121,7 +121,8 @@ Result<std::vector<LiveStep>> live_steps(const std::string& live, const std::str
   if (key == kMemoryKey && found != nullptr) {
     if (found->memory > change.to->memory)
       return remove_memory(now, found->memory - change.to->memory);
-    return add_memory(now, next, change.to->memory - found->memory);
+    return add_memory(now, next, change.to->memory - found->memory,
+                      memory_growth_step(found->minimum));
   }
   const pugi::xml_node wanted = followed_elements(next)[device];
   if (!wanted) return Error{"the declared XML lacks " + device};

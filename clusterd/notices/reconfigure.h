@@ -41,6 +41,7 @@ CLUSTERD_NOTICE(live_drift_discarded, (), "it undoes a change that was made with
 CLUSTERD_NOTICE(live_device_ejected, (), "the guest or an administrator has removed the device");
 CLUSTERD_NOTICE(live_failed, (error), "{error}");
 CLUSTERD_NOTICE(live_not_released, (), "the guest has not released the device");
+CLUSTERD_NOTICE(live_not_online, (), "the guest agent has not brought the new hardware online");
 CLUSTERD_NOTICE(live_no_reply, (), "libvirt has not reported the result");
 CLUSTERD_NOTICE(live_not_observed, (),
                 "libvirt has accepted the change, but the device differs from its declaration");
@@ -52,6 +53,8 @@ CLUSTERD_NOTICE(live_vm_not_steady, (),
 CLUSTERD_NOTICE(live_waits_for_task, (task, kind), "the {kind} task {task} must end first");
 CLUSTERD_NOTICE(live_waits_for_device, (device),
                 "{device} may replace it, and cannot be attached now");
+CLUSTERD_NOTICE(live_waits_for_agent, (),
+                "the guest agent, which brings the new hardware online, does not respond yet");
 CLUSTERD_NOTICE(live_disk_not_attached, (), "the disk is not attached yet");
 CLUSTERD_NOTICE(live_node_full, (node, vm),
                 "{node} lacks the capacity. Migrate {vm} or another VM of that node");
@@ -60,6 +63,9 @@ CLUSTERD_NOTICE(live_node_full, (node, vm),
 
 CLUSTERD_NOTICE(reconfigure_progress, (vm, changes), "{vm} is being changed: {changes}");
 CLUSTERD_NOTICE(reconfigure_done, (vm, change), "{vm}: {change} has taken effect");
+CLUSTERD_NOTICE(
+    reconfigure_offline, (vm, change),
+    "{vm}: {change} is made, but no guest agent has brought the new hardware online yet");
 CLUSTERD_NOTICE(reconfigure_failed, (vm, change, reason),
                 "{vm}: {change} has failed, and is not tried again until a restart: {reason}");
 CLUSTERD_NOTICE(reconfigure_not_due, (vm), "{vm}: the changes are no longer due");

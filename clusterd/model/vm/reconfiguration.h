@@ -7,9 +7,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
 #include "clusterd/model/vm/definition.h"
 
 namespace clusterd {
@@ -17,8 +19,22 @@ namespace clusterd {
 // Linux uses hot-plugged memory only in aligned blocks of at least this size.
 inline constexpr std::uint64_t kLiveMemoryStep = 128 << 20;
 
+// Returns the multiple of bytes by which a guest that has started with `boot_memory` can grow.
+// Linux uses blocks of up to 2 GiB if its memory ends at 64 GiB or above, and that end includes a
+// gap of up to 2 GiB for devices.
+[[nodiscard]] constexpr std::uint64_t memory_growth_step(std::uint64_t boot_memory) {
+  constexpr std::uint64_t kLargeStep = std::uint64_t{2} << 30;
+  return boot_memory < 31 * kLargeStep ? kLiveMemoryStep : kLargeStep;
+}
+
+// "online/memory" and "online/vcpu" bring online what the VM already has. The `from` of such a
+// change has the amount before the addition.
+inline constexpr std::string_view kOnlineKey = "online/";
+inline constexpr std::uint32_t kGuestGrowthLevel = 4;  // the feature level of that, and of the step
+
 // Returns the key of the device that a change concerns, such as disk/vda for size/vda.
 [[nodiscard]] inline std::string device_of_change(const std::string& key) {
+  if (key.starts_with(kOnlineKey)) return key.substr(kOnlineKey.size());
   return key.starts_with(kDiskSizeKey) ? std::string(kDiskKey) + key.substr(kDiskSizeKey.size())
                                        : key;
 }
@@ -56,6 +72,16 @@ struct Reconfiguration {
   friend bool operator==(const Reconfiguration&, const Reconfiguration&) = default;
 };
 
+// Memory or vCPUs that were added to a run, and that its guest may not use yet.
+struct OfflineGrowth {
+  std::uint64_t from = 0;  // the bytes or the vCPUs before the addition
+  ClusterTime since{};     // of the holder's last report before that, which is recent during a boot
+  std::uint32_t tries = 0;  // tasks with kOnlineKey to which the guest agent has not replied
+
+  CLUSTERD_FIELDS(s.from, s.since, s.tries);
+  friend bool operator==(const OfflineGrowth&, const OfflineGrowth&) = default;
+};
+
 // Belongs to one run of a VM. Every start resets it.
 struct LiveChanges {
   bool pending = false;  // the run differs from the next start
@@ -72,10 +98,11 @@ struct LiveChanges {
   std::set<std::string> ejected{};
   // The name of the domain if the VM was renamed during this run (V17); otherwise empty.
   std::string domain_name{};
+  std::map<std::string, OfflineGrowth> offline{};  // by kMemoryKey and kVcpuKey
 
   CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings, s.ejected,
-                  s.domain_name);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 8; }
+                  s.domain_name, s.offline);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 9; }
   friend bool operator==(const LiveChanges&, const LiveChanges&) = default;
 };
 
@@ -108,8 +135,11 @@ struct ReconfigurationEnded {
   VmId vm;
   std::map<std::string, ChangeFailure> failures{};  // all other changes are done
   bool declined = false;  // nothing was tried, because the changes were no longer due
+  // The changes whose memory or vCPUs may be offline, because the guest agent has not replied.
+  std::set<std::string> offline{};
 
-  CLUSTERD_FIELDS(s.op, s.vm, s.failures, s.declined);
+  CLUSTERD_FIELDS(s.op, s.vm, s.failures, s.declined, s.offline);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 4 : 5; }
 };
 
 // Makes each change whose device is still as in `from`. A repetition has no further effect.

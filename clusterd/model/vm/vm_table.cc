@@ -39,7 +39,7 @@ bool is_in(VmSet set, const VmState& vm) {
     case VmSet::untracked:
       return vm.disks.tracking_ended;
     case VmSet::changed:
-      return vm.live.task || (vm.live.pending && !vm.holders.empty());
+      return vm.live.task || ((vm.live.pending || !vm.live.offline.empty()) && !vm.holders.empty());
     case VmSet::redefined:
       return vm.definition.effective.has_value();
     case VmSet::fault_tolerant:

@@ -9,6 +9,7 @@
 #include "resource-agents/libvirt/connection/pool_volumes.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/guest/agent_calls.h"
+#include "resource-agents/libvirt/guest/guest_units.h"
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
 
 namespace clusterd::libvirt {
@@ -18,18 +19,8 @@ namespace {
 constexpr Duration kHotplugWait{15000};
 constexpr Duration kHotplugPoll{250};
 constexpr Duration kHotplugAgentTimeout{5000};
-
-// The guest agent's names for the processors or the memory blocks of its guest.
-struct GuestUnits {
-  const char* get;
-  const char* set;
-  const char* list;
-  const char* id;
-};
-constexpr GuestUnits kGuestCpus{"guest-get-vcpus", "guest-set-vcpus", "vcpus", "logical-id"};
-constexpr GuestUnits kGuestMemory{"guest-get-memory-blocks", "guest-set-memory-blocks", "mem-blks",
-                                  "phys-index"};
-using OnlineUnits = std::map<std::uint64_t, bool>;
+// How long a change with kOnlineKey waits for an agent that has replied before.
+constexpr Duration kAgentReturnWait{40000};
 
 class DomainChanger {
  public:
@@ -38,12 +29,18 @@ class DomainChanger {
 
   std::optional<ChangeFailure> make(const std::string& key, const DeclaredChange& change) {
     const auto& [from, to, disk_size] = change;
-    const GuestUnits& units = key == kVcpuKey ? kGuestCpus : kGuestMemory;
     const bool grows = from && to && (to->memory > from->memory || to->vcpus > from->vcpus);
-    const OnlineUnits before = grows ? read_units(units) : OnlineUnits();
     const auto steps = remaining_steps(key, change);
     if (!steps) return ChangeFailure{ChangeError::failed, steps.error().message};
-    if (steps.value().empty()) return std::nullopt;
+    std::optional<GuestUnits> units;
+    if (grows && has_agent_) units.emplace(agent(), *from, *to);
+    if (steps.value().empty()) {
+      return units ? bring_online(key, *units, kAgentReturnWait) : std::nullopt;
+    }
+    if (units && !units->remember_present()) {
+      units.reset();
+      offline_.insert(key);
+    }
     for (const domain::LiveStep& step : steps.value()) {
       if (ticket_.claimed()) return ChangeFailure{};
       if (execute(step) < 0) return failure_of_call(step);
@@ -55,13 +52,11 @@ class DomainChanger {
       });
       if (!released) return ChangeFailure{ChangeError::not_released};
     }
-    if (!before.empty() && !bring_online(units, before)) {
-      return ChangeFailure{
-          ChangeError::failed,
-          "the VM has grown, but its guest has not brought the new hardware online"};
-    }
-    return std::nullopt;
+    return units ? bring_online(key, *units, kHotplugWait) : std::nullopt;
   }
+
+  // See ReconfigurationEnded::offline.
+  [[nodiscard]] const std::set<std::string>& offline() const { return offline_; }
 
  private:
   // A stop does not wait for this work, so a later run of the VM may have replaced the domain.
@@ -75,6 +70,7 @@ class DomainChanger {
       return virDomainGetXMLDesc(domain_.get(), VIR_DOMAIN_XML_MIGRATABLE);
     }));
     if (!xml) return last_error("cannot read the domain");
+    has_agent_ = has_agent_channel(xml.get());
     return domain::live_steps(xml.get(), declared_, key, change);
   }
 
@@ -160,46 +156,33 @@ class DomainChanger {
   }
 
   template <class Condition>
-  bool wait_for(const Condition& holds) {
-    for (const auto end = Clock::now() + kHotplugWait; !ticket_.claimed() && Clock::now() < end;) {
+  bool wait_for(const Condition& holds, Duration timeout = kHotplugWait) {
+    for (const auto end = Clock::now() + timeout; !ticket_.claimed() && Clock::now() < end;) {
       if (holds()) return true;
       std::this_thread::sleep_for(kHotplugPoll);
     }
     return false;
   }
 
-  // Returns nothing if the guest has no agent that lists them.
-  OnlineUnits read_units(const GuestUnits& units) {
-    const auto reply = run_agent_command(
-        session_, vm_, nlohmann::json{{"execute", units.get}}.dump(), kHotplugAgentTimeout);
-    const auto* text = std::get_if<std::string>(&reply);
-    OnlineUnits found;
-    if (text == nullptr) return found;
-    const auto json = nlohmann::json::parse(*text, nullptr, false);
-    if (!json.contains("return")) return found;
-    for (const auto& unit : json.at("return")) {
-      if (!unit.contains(units.id) || !unit.at(units.id).is_number_unsigned()) continue;
-      found[unit.at(units.id).get<std::uint64_t>()] =
-          unit.contains("online") && unit.at("online") == true;
-    }
-    return found;
+  AgentCommand agent() {
+    return [this](const std::string& json) {
+      return run_agent_command(session_, vm_, json, kHotplugAgentTimeout);
+    };
   }
 
-  // Debian leaves new processors and memory offline. Those that were offline before stay so.
-  bool bring_online(const GuestUnits& units, const OnlineUnits& before) {
-    OnlineUnits last;
-    return wait_for([&] {
-      const OnlineUnits now = read_units(units);
-      auto offline = nlohmann::json::array();
-      for (const auto& [id, online] : now) {
-        if (!online && !before.contains(id)) offline.push_back({{units.id, id}, {"online", true}});
-      }
-      if (offline.empty()) return std::exchange(last, now) == now && now.size() > before.size();
-      const nlohmann::json command{{"execute", units.set}, {"arguments", {{units.list, offline}}}};
-      // The next round reads the result.
-      std::ignore = run_agent_command(session_, vm_, command.dump(), kHotplugAgentTimeout);
-      return false;
-    });
+  // Waits for `timeout` until the agent replies, and then until the guest uses the new units.
+  std::optional<ChangeFailure> bring_online(const std::string& key, GuestUnits& units,
+                                            Duration timeout) {
+    using State = GuestUnits::State;
+    State state = State::unknown;
+    wait_for([&] { return (state = units.bring_online()) != State::unknown; }, timeout);
+    if (state == State::incomplete) {
+      wait_for([&] { return (state = units.bring_online()) == State::online; });
+    }
+    if (state == State::unknown) offline_.insert(key);
+    if (state != State::incomplete) return std::nullopt;
+    return ChangeFailure{ChangeError::failed,
+                         "the VM has grown, but its guest has not brought the new hardware online"};
   }
 
   Session& session_;
@@ -208,6 +191,8 @@ class DomainChanger {
   std::string declared_;
   Domain domain_;
   std::optional<unsigned> run_;
+  bool has_agent_ = false;
+  std::set<std::string> offline_;
 };
 
 ReconfigurationEnded fail_all_changes(const DispatchReconfiguration& request,
@@ -235,6 +220,7 @@ ReconfigurationEnded change_domain(Session& session, const Ticket& ticket,
       if (auto failure = changer.make(key, change)) ended.failures[key] = std::move(*failure);
     }
   }
+  ended.offline = changer.offline();
   return ended;
 }
 

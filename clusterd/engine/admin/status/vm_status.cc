@@ -519,7 +519,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   }
   report_progress(local, id, vm, report);
   report.definition = report_definition(state, id);
-  report.definition.pending = report_pending_changes(state, id);
+  report.definition.pending = report_pending_changes(state, id, now);
   std::vector<std::string> waiting;
   for (const auto& change : report.definition.pending) {
     if (change.needs_restart) waiting.push_back(change.device);

@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/vm/constraints/cpu_features.h"
+#include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
@@ -146,10 +147,11 @@ std::optional<Notice> on(ApplyContext& entry, const GuestRebooted& body) {
   if (!host) return notice::sender_not_member();
   const auto found = entry.state.vms.find(body.vm);
   if (found == entry.state.vms.end()) return notice::unknown_vm(body.vm.str());
-  const VmState& vm = found->second;
+  VmState& vm = found->second;
   if (!vm.holders.contains(*host)) return {};  // the run has ended in the meantime
   record(entry.state, EventKind::vm_rebooted, host->node, body.vm,
          notice::vm_rebooting(vm.name, body.reason));
+  follow_reboot(entry.state, vm);
   return {};
 }
 

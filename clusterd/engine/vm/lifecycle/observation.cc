@@ -7,6 +7,7 @@
 #include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
+#include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/repeated_pause.h"
 #include "clusterd/engine/vm/lifecycle/apply_guest.h"
@@ -42,13 +43,14 @@ void mark_running(ClusterState& state, VmId id, VmState& vm, const NodeBoot& hos
 
 void record_agent_up(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host) {
   if (state.feature_level >= kGuestRecordLevel) vm.guest.proven.agent = true;
+  retry_offline_growth(vm);
   record(state, EventKind::guest_agent_up, host.node, id, notice::guest_agent_up(vm.name));
   VmRecovery* recovery = recovery_of(state, id, vm);
   if (recovery != nullptr && !recovery->agent) recovery->agent = state.time;
 }
 
 // Changes to and from `suspect` are too frequent to be recorded.
-void record_health_change(ClusterState& state, VmId id, const VmState& vm, const NodeBoot& host,
+void record_health_change(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
                           const ObservedState& before, const ObservedState& after) {
   if (after.health == Health::unhealthy) {
     record(state, EventKind::vm_unhealthy, host.node, id,
@@ -59,6 +61,7 @@ void record_health_change(ClusterState& state, VmId id, const VmState& vm, const
              after.health == Health::booting) {
     record(state, EventKind::vm_rebooted, host.node, id,
            notice::vm_rebooting(vm.name, after.health_reason));
+    follow_reboot(state, vm);
   }
   if (!update_correlated_failures(state, id, host, Moment::after_a_change)) return;
   const HealthBlocker blocker = HealthBlockers(state, state.time).of(id, host);

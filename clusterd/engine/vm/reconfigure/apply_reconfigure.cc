@@ -6,6 +6,7 @@
 #include "clusterd/engine/vm/constraints/capacity.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/tasks.h"
@@ -30,7 +31,8 @@ std::optional<Notice> change_failure(const VmState& vm, const std::string& key,
   const bool observed =
       change.disk_size != 0
           ? reported == nullptr
-          : is_same_device(find_device(vm.definition.running, key), device_or_null(change.to));
+          : is_same_device(find_device(vm.definition.running, device_of_change(key)),
+                           device_or_null(change.to));
   if (reported != nullptr && reported->error == ChangeError::failed)
     return notice::live_failed(reported->detail);
   if (observed) return std::nullopt;
@@ -48,7 +50,8 @@ void end_reconfiguration(ClusterState& state, const ReconfigurationEnded& ended)
         ended.failures.contains(key) ? &ended.failures.at(key) : nullptr;
     const auto failure = ended.declined ? std::nullopt : change_failure(vm, key, change, reported);
     const bool unsettled = failure && reported != nullptr && reported->error != ChangeError::failed;
-    vm.live.attempts[key] = {change, failure, unsettled};
+    if (!key.starts_with(kOnlineKey)) vm.live.attempts[key] = {change, failure, unsettled};
+    end_growth(vm, key, change, ended);
     if (!unsettled && !change.from && !writes_disk(vm.definition.running, change.to->source)) {
       vm.definition.disks.erase(change.to->source);
     }
@@ -61,7 +64,9 @@ void end_reconfiguration(ClusterState& state, const ReconfigurationEnded& ended)
       record(state, EventKind::alarm, task.executor.node, ended.vm, result.notices.front());
       continue;
     }
-    result.notices.push_back(notice::reconfigure_done(vm.name, what));
+    const bool is_offline = vm.live.offline.contains(device_of_change(key));
+    result.notices.push_back(is_offline ? notice::reconfigure_offline(vm.name, what)
+                                        : notice::reconfigure_done(vm.name, what));
     if (change.disk_size != 0) vm.live.disk_sizes[key] = change.disk_size;
     // The history has the other changes from ReportDevices.
     if (key == kMemoryKey)
@@ -131,7 +136,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReconfigureVm& body) {
   const std::set<std::string> exclusive = exclusive_disks(domain.devices);
   // From now on, the guest may get these disks and this size, whatever is declared later.
   for (const auto& [key, change] : changes) {
+    if (key.starts_with(kOnlineKey)) continue;
     vm.live.attempts[key] = {change};
+    begin_growth(state, vm, key, change);
     if (change.to && exclusive.contains(change.to->source))
       vm.definition.disks.insert(change.to->source);
     Resources size = possible_size(vm);

@@ -4,9 +4,11 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/vm/constraints/capacity.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
@@ -40,10 +42,17 @@ bool shares_written_image(const DeviceSignature& disk, const Signatures& devices
   });
 }
 
-std::optional<Notice> memory_restart_reason(const DeviceSignature& from, std::uint64_t bytes) {
+std::optional<Notice> memory_restart_reason(const DeviceSignature& from, std::uint64_t bytes,
+                                            std::uint32_t level) {
   if (from.maximum == 0) return notice::live_no_memory_slots();
   if (bytes < from.minimum || bytes > from.maximum) {
     return notice::live_out_of_range(Bytes{from.minimum}, Bytes{from.maximum});
+  }
+  // An earlier module of another size has misaligned all further ones.
+  const std::uint64_t step = memory_growth_step(from.minimum);
+  if (level >= kGuestGrowthLevel && bytes > from.memory &&
+      (bytes % step != from.memory % step || from.memory % step != from.minimum % step)) {
+    return notice::live_memory_step(Bytes{step});
   }
   if (bytes % kLiveMemoryStep == from.memory % kLiveMemoryStep) return std::nullopt;
   return notice::live_memory_step(Bytes{kLiveMemoryStep});
@@ -57,6 +66,10 @@ class ChangeRules {
 
   // Returns why only a restart makes the change, or nullopt.
   std::optional<Notice> restart_reason(const std::string& key, const DeclaredChange& change) const {
+    if (key.starts_with(kOnlineKey)) {
+      if (vm_.live.offline.at(device_of_change(key)).tries < kOnlineTries) return std::nullopt;
+      return notice::live_not_online();
+    }
     // An administrator who has detached a disk may be working on its image.
     if (vm_.live.ejected.contains(key)) return notice::live_device_ejected();
     const auto attempt = vm_.live.attempts.find(key);
@@ -71,7 +84,7 @@ class ChangeRules {
     if (disk_size != 0)
       return same ? std::nullopt : restart_reason(device_of_change(key), {from, to});
     if (same) return notice::live_unsupported();
-    if (key == kMemoryKey) return memory_restart_reason(*from, to->memory);
+    if (key == kMemoryKey) return memory_restart_reason(*from, to->memory, state_.feature_level);
     if (key == kVcpuKey) {
       if (to->vcpus >= from->minimum && to->vcpus <= from->maximum) return std::nullopt;
       return notice::live_out_of_range(from->minimum, from->maximum);
@@ -94,6 +107,7 @@ class ChangeRules {
     if (auto blocked = start_blocker(state_)) return blocked;
     if (auto restoring = restore_blocker(state_, id_, vm_)) return restoring;
     if (!is_steady()) return notice::live_vm_not_steady();
+    if (key.starts_with(kOnlineKey)) return agent_blocker();
     if (concerns_written_disk(change)) {
       for (const auto& [job_id, job] : state_.backups.jobs) {
         if (!job.run || job.task.vm != id_) continue;
@@ -133,6 +147,14 @@ class ChangeRules {
         return notice::live_waits_for_device(key);
     }
     return std::nullopt;
+  }
+
+  std::optional<Notice> agent_blocker() const {
+    if (vm_.holders.at(host_).agent && !state_.backups.freezes.contains(id_) &&
+        std::ranges::count(missing_checks(state_, vm_).expected, kAgentCheck) == 0) {
+      return std::nullopt;
+    }
+    return notice::live_waits_for_agent();
   }
 
   bool is_steady() const {
@@ -192,9 +214,13 @@ DeclaredChanges due_changes(const ClusterState& state, const VmId& id) {
   if (!host) return {};
   const ChangeRules rules(state, id, *host);
   DeclaredChanges changes = declared_changes(state, state.vms.at(id));
-  std::erase_if(changes, [&](const auto& one) {
+  const auto must_wait = [&](const auto& one) {
     return rules.restart_reason(one.first, one.second) || rules.blocker(one.first, one.second);
-  });
+  };
+  std::erase_if(changes, must_wait);
+  for (const auto& one : offline_changes(state.vms.at(id))) {
+    if (!must_wait(one) && !changes.contains(device_of_change(one.first))) changes.insert(one);
+  }
   return changes;
 }
 
@@ -210,19 +236,29 @@ Notice describe_change(const std::string& key, const DeclaredChange& change) {
   if (key == kDomainKey) return notice::change_domain();
   if (!from) return notice::change_attach(key);
   if (!to) return notice::change_detach(key);
-  if (key == kMemoryKey) return notice::change_memory(Bytes{from->memory}, Bytes{to->memory});
-  if (key == kVcpuKey) return notice::change_vcpus(from->vcpus, to->vcpus);
+  const std::string device = device_of_change(key);
+  if (device == kMemoryKey) return notice::change_memory(Bytes{from->memory}, Bytes{to->memory});
+  if (device == kVcpuKey) return notice::change_vcpus(from->vcpus, to->vcpus);
   return notice::change_device(key);
 }
 
 std::vector<DefinitionReport::Pending> report_pending_changes(const ClusterState& state,
-                                                              const VmId& id) {
+                                                              const VmId& id, ClusterTime now) {
+  now = std::max(now, state.time);
   std::vector<DefinitionReport::Pending> reports;
   const VmState& vm = state.vms.at(id);
   const auto host = active_on(vm);
   if (!host) return reports;
   const ChangeRules rules(state, id, *host);
-  for (const auto& [key, change] : declared_changes(state, vm)) {
+  DeclaredChanges changes = declared_changes(state, vm);
+  for (const auto& one : offline_changes(vm)) {
+    // A guest that has booted without ever running an agent must look after its own hardware.
+    const ClusterTime since = vm.live.offline.at(device_of_change(one.first)).since;
+    if (vm.guest.proven.agent || now < since + health_settings(state, vm).boot_grace) {
+      changes.insert(one);
+    }
+  }
+  for (const auto& [key, change] : changes) {
     DefinitionReport::Pending& report = reports.emplace_back();
     report.device = key;
     if (change.disk_size != 0) {

@@ -19,8 +19,9 @@ namespace clusterd {
 // Returns a phrase that names the change.
 [[nodiscard]] Notice describe_change(const std::string& key, const DeclaredChange& change);
 
-// Returns all changes that the VM lacks, or none if it is not active.
+// Returns all changes that the VM lacks, or none if it is not active. `now` counts only if it is
+// later than the state's time.
 [[nodiscard]] std::vector<DefinitionReport::Pending> report_pending_changes(
-    const ClusterState& state, const VmId& id);
+    const ClusterState& state, const VmId& id, ClusterTime now = {});
 
 }  // namespace clusterd
