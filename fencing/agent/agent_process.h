@@ -15,6 +15,8 @@ class AgentProcess {
  public:
   using Ended = ChildProcess::Ended;
 
+  explicit AgentProcess(ChildProcess process) : process_(std::move(process)) {}
+
   // Starts the agent. After an error, no program has run.
   [[nodiscard]] static Result<AgentProcess> spawn(const AgentCall& call,
                                                   const std::string& search_path);
@@ -29,8 +31,6 @@ class AgentProcess {
   [[nodiscard]] const OutputTail& output() const { return tail_; }
 
  private:
-  explicit AgentProcess(ChildProcess process) : process_(std::move(process)) {}
-
   ChildProcess process_;
   OutputTail tail_;
 };

@@ -11,7 +11,9 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/model/cluster/fence_timing.h"
 #include "clusterd/model/config/fence_endpoint.h"
+#include "fencing/agent/pinned_host.h"
 
 namespace clusterd::agent {
 namespace {
@@ -32,6 +34,27 @@ bool contains_off(std::string_view text) {
 Duration since(std::chrono::steady_clock::time_point then,
                std::chrono::steady_clock::time_point now) {
   return std::chrono::duration_cast<Duration>(now - then);
+}
+
+Duration limit_of(const CallRequest& request) {
+  // A name server that has died with the lost host must not delay its fence.
+  constexpr Duration kBriefLookup{1000};
+  const NamedDevice& named = request.device;
+  if (request.action == kLookupAction && !named.is_check) return kBriefLookup;
+  const bool switches = request.action == "off" || request.action == "on";
+  return switches ? switch_limit(named.device, named.access.query) : named.device.timeout;
+}
+
+Result<AgentProcess> spawn_agent(const AgentCall& call, const NamedDevice& named,
+                                 const std::string& search_path) {
+  const std::string name = host_name_of(named.device);
+  if (name.empty() || named.access.addresses.empty()) return AgentProcess::spawn(call, search_path);
+  std::optional<Result<AgentProcess>> process;
+  const Status pinned = with_pinned_host(name, named.access.addresses, [&] {
+    process.emplace(AgentProcess::spawn(call, search_path));
+  });
+  if (!pinned) return pinned.error();
+  return *std::move(process);
 }
 
 }  // namespace
@@ -67,9 +90,9 @@ std::string describe(const std::string& device, const std::string& action, Durat
           [&](const Crashed& e) {
             return fmt::format("was killed by signal {}{}", e.signal, excerpt);
           },
-          [&](const TimedOut&) {
-            return fmt::format("took longer than {} and was killed{}", format_duration(timeout),
-                               excerpt);
+          [&](const TimedOut& e) {
+            return fmt::format("took longer than {} and was killed{}",
+                               format_duration(std::max(timeout, e.limit)), excerpt);
           },
           [&](const Preempted&) { return std::string("was preempted by a fence or power-on"); },
           [&](const NotStarted& e) { return "was not started: " + e.problem; },
@@ -81,6 +104,7 @@ std::string describe(const std::string& device, const std::string& action, Durat
 CallRunner::CallId CallRunner::start(CallRequest request, Done done) {
   const CallId id = next_id_++;
   std::string endpoint = fence_endpoint(request.device.name, request.device.device);
+  if (request.action == kLookupAction) endpoint = fmt::format("lookup {}", id);
   const Waiting waiting{Clock::now() + request.delay};
   calls_.emplace(id, Call{std::move(request), std::move(done), std::move(endpoint), waiting});
   return id;
@@ -177,19 +201,23 @@ bool CallRunner::make_room(const Call& call, Clock::time_point now) {
 
 void CallRunner::spawn(CallId id, Call& call, Clock::time_point now) {
   const CallRequest& request = call.request;
-  auto prepared = prepare_call(request.device.device, request.action, request.node, search_path_);
+  const bool is_lookup = request.action == kLookupAction;
+  auto prepared =
+      is_lookup ? AgentCall{}
+                : prepare_call(request.device.device, request.action, request.node, search_path_);
   if (!prepared) {
     ended_.push_back({id, {NotStarted{prepared.error().message}, "", Duration(0)}});
     return;
   }
   AgentCall ready = std::move(prepared).value();
-  auto process = AgentProcess::spawn(ready, search_path_);
+  auto process = is_lookup ? spawn_lookup(host_name_of(request.device.device))
+                           : spawn_agent(ready, request.device, search_path_);
   if (!process) {
     ended_.push_back({id, {NotStarted{process.error().message}, "", Duration(0)}});
     return;
   }
-  call.state.emplace<Running>(Running{std::move(process).value(), std::move(ready.secrets), now,
-                                      now + request.device.device.timeout});
+  call.state.emplace<Running>(
+      Running{std::move(process).value(), std::move(ready.secrets), now, now + limit_of(request)});
 }
 
 // An exit is processed before the deadline is checked, so that a delayed worker thread does not
@@ -213,7 +241,7 @@ void CallRunner::collect(const std::vector<pollfd>& fds, Clock::time_point now) 
            {std::move(end), process.output().shown(running->secrets), since(running->since, now)}});
       call.state = Waiting{Clock::time_point::max()};  // releases the endpoint
     } else if (running->deadline <= now) {
-      kill(id, call, TimedOut{}, now);
+      kill(id, call, TimedOut{limit_of(call.request)}, now);
     }
   }
   std::erase_if(dying_, [&](AgentProcess& process) {

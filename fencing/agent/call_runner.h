@@ -27,6 +27,9 @@ enum class Urgency {
   urgent,   // a fence or power-on; preempts other calls to its endpoint, as a recovery waits for it
 };
 
+// This action runs no agent. Its output has the addresses of the device's name (pinned_host.h).
+inline constexpr const char* kLookupAction = "lookup";
+
 struct CallRequest {
   NamedDevice device;
   std::string action;  // off, on, status
@@ -41,7 +44,9 @@ struct Exited {
 struct Crashed {
   int signal = 0;
 };
-struct TimedOut {};
+struct TimedOut {
+  Duration limit{0};
+};
 struct Preempted {};
 struct NotStarted {  // no program ran, so the call had no effect
   std::string problem;
@@ -52,6 +57,7 @@ struct CallResult {
   CallEnd end;
   std::string output;  // the last 4 KiB, redacted
   Duration ran{0};
+  DeviceAccess access{};  // how a DeviceCall has reached the device
 };
 
 // Interprets the result of a `status` call. Exit code 2 means "off" only if the output also

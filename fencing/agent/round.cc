@@ -29,22 +29,17 @@ Round::Round(CallRunner& runner, RoundRequest request, Done done)
   for (std::size_t i = 0; i < slots_.size(); ++i) attempt(i, request_.delay);
 }
 
-Round::~Round() {
-  for (const Slot& slot : slots_) {
-    if (slot.call != 0) runner_.cancel(slot.call);
-  }
-}
-
 void Round::attempt(std::size_t index, Duration delay) {
   ++slots_[index].attempts;
-  slots_[index].call = runner_.start(
+  slots_[index].call = std::make_unique<DeviceCall>(
+      runner_,
       CallRequest{request_.level[index], request_.action, request_.node, request_.urgency, delay},
       [this, index](const CallResult& result) { on_result(index, result); });
 }
 
 void Round::on_result(std::size_t index, const CallResult& result) {
   Slot& slot = slots_[index];
-  slot.call = 0;
+  slot.call.reset();
   const FenceDevice& device = request_.level[index].device;
   const std::uint32_t retries = request_.retries ? device.retries.value_or(*request_.retries) : 0;
   if (!succeeded(request_.action, result) && slot.attempts <= retries &&
@@ -54,7 +49,7 @@ void Round::on_result(std::size_t index, const CallResult& result) {
   }
   results_[index] = result;
   const bool open =
-      std::any_of(slots_.begin(), slots_.end(), [](const Slot& s) { return s.call != 0; });
+      std::any_of(slots_.begin(), slots_.end(), [](const Slot& s) { return s.call != nullptr; });
   if (open) return;
   const Done done = std::move(done_);
   done(std::move(results_));  // may destroy this object

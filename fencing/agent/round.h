@@ -3,11 +3,13 @@
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "fencing/agent/call_runner.h"
+#include "fencing/agent/device_call.h"
 
 namespace clusterd::agent {
 
@@ -35,13 +37,13 @@ class Round {
   // `runner` must outlive this object. `done` may destroy this object.
   Round(CallRunner& runner, RoundRequest request, Done done);
   // Kills the running agents.
-  ~Round();
+  ~Round() = default;
   Round(const Round&) = delete;
   Round& operator=(const Round&) = delete;
 
  private:
   struct Slot {
-    CallRunner::CallId call = 0;  // 0 after the last attempt has ended
+    std::unique_ptr<DeviceCall> call;  // null after the last attempt has ended
     std::uint32_t attempts = 0;
   };
 

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/model/cluster/fence_timing.h"
+
 namespace clusterd::sim {
 
 using std::chrono::milliseconds;
@@ -20,6 +22,8 @@ void SimDevices::repair() {
     device.unreachable_nodes.clear();
     device.acts_late = device.rejects = device.ignores = device.reports_off = false;
     device.on = true;
+    device.cut_delay = SimTime(0);
+    device.is_cutting = false;
   }
 }
 
@@ -62,14 +66,30 @@ bool SimDevices::operate(const std::string& name, bool on) {
     return false;
   }
   if (device.rejects) return false;
-  if (!device.ignores) turn(device, on);
+  if (device.ignores || (device.is_cutting && !on)) return true;
+  device.is_cutting = !on && device.cut_delay > SimTime(0);
+  if (device.is_cutting) {
+    cut_at(device, env_.queue.now() + std::exchange(device.cut_delay, SimTime(0)));
+  } else {
+    turn(device, on);
+  }
   return true;
+}
+
+void SimDevices::cut_at(SimDevice& device, SimTime due) {
+  if (!device.is_cutting) return;
+  if (env_.queue.now() < due && (!device.may_delay_cut || device.may_delay_cut())) {
+    env_.queue.after(milliseconds(10), [this, &device, due] { cut_at(device, due); });
+    return;
+  }
+  device.is_cutting = false;
+  turn(device, false);
 }
 
 Power SimDevices::read(const std::string& name) const {
   const SimDevice& device = devices_.at(name);
   if (!responds(device)) return Power::unknown;
-  if (device.reports_off) return Power::off;
+  if (device.reports_off || device.is_cutting) return Power::off;
   if (device.outlet) return device.on ? Power::on : Power::off;
   return env_.world.hosts().at(device.target).powered ? Power::on : Power::off;
 }
@@ -124,12 +144,25 @@ void SimFencer::call(const RunPtr& run, const NamedDevice& device) {
   const SimDevice& model = known ? devices_.device(device.name) : none;
   const bool dies = env_.prng.chance(env_.faults.agent_dies);
   SimTime delay = model.latency + env_.between(SimTime(0), model.latency);
+  bool is_killed = false;
+  if (model.request_time > SimTime(0)) {
+    const SimTime needed = model.request_time * (run->status_pass ? 1 : 3);
+    const SimTime limit(run->status_pass ? device.device.timeout
+                                         : switch_limit(device.device, device.access.query));
+    is_killed = needed > limit;
+    delay = std::min(needed, limit);
+  }
   const bool reached = !model.unreachable_nodes.contains(host_.id);
+  // The agent gives up after its first query.
   if (known && !(model.responds && reached)) delay = SimTime(device.device.timeout);
-  env_.on_host(host_, delay, [this, run, device, known, dies] {
+  if (device.is_check) {
+    run->access[device.name].query = std::chrono::ceil<Duration>(delay);
+  }
+  env_.on_host(host_, delay, [this, run, device, known, dies, is_killed] {
     if (run->over) return;
     std::string problem = known ? devices_.device(device.name).agent_problem : "unknown";
     if (problem.empty() && dies) problem = "the agent exited without a result";
+    if (problem.empty() && is_killed) problem = "the agent took too long and was killed";
     if (!problem.empty()) {
       run->problem = device.name + ": " + problem;
       level_failed(run);
@@ -207,8 +240,10 @@ void SimFencer::end(const RunPtr& run, Outcome outcome, std::vector<std::string>
   run->over = true;
   runs_.erase(run->request.op);
   if (!post_) return;
-  post_(PowerOperationEnded{run->request.op, run->request.target, outcome, run->statuses,
-                            std::move(level), run->problem});
+  PowerOperationEnded event{run->request.op, run->request.target, outcome,
+                            run->statuses,   std::move(level),    run->problem};
+  event.access = run->access;
+  post_(std::move(event));
 }
 
 void SimFencer::cancel(OpId op) {

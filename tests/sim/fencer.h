@@ -29,6 +29,13 @@ struct SimDevice {
   std::string agent_problem;  // if not empty, the agent fails with this error
   FlatSet<NodeId> unreachable_nodes;
   SimTime latency{std::chrono::milliseconds(150)};
+  // If set, it replaces `latency`: a query takes this long, and a command three times as long.
+  SimTime request_time{0};
+  // It reports the next power-off at once, but cuts the power only after this time, or as soon as
+  // `may_delay_cut` is set and returns false.
+  SimTime cut_delay{0};
+  std::function<bool()> may_delay_cut;
+  bool is_cutting = false;
 };
 
 // All power devices, by name.
@@ -58,6 +65,7 @@ class SimDevices {
   void turn(SimDevice& device, bool on);
 
  private:
+  void cut_at(SimDevice& device, SimTime due);
   [[nodiscard]] bool has_current(NodeId target) const;
   [[nodiscard]] bool responds(const SimDevice& device) const {
     return device.responds && (device.outlet || has_current(device.target));
@@ -92,6 +100,7 @@ class SimFencer final : public Fencer {
     std::uint32_t attempt = 0;
     bool over = false;
     std::map<std::string, Power> statuses;
+    std::map<std::string, DeviceAccess> access;
     std::string problem;
     std::vector<std::string> powered;  // the first level at which a query has found power
     std::map<std::string, Power> powered_statuses;

@@ -78,7 +78,8 @@ bool WaitChecker::is_evidently_off(const ClusterState& state, NodeId id) const {
   SimDevices& devices = cluster_.devices();
   const auto is_off = [&](const std::string& name) {
     return devices.knows(name) && is_device_sound(devices.device(name), id) &&
-           devices.read(name) == Power::off && is_off_trusted(node, name, node.boot);
+           devices.read(name) == Power::off && is_off_trusted(node, name, node.boot) &&
+           !node.device_status.at(name).cuts_late;
   };
   // A miswired BMC that reports "on" overrules the later levels (R18).
   for (const auto& level : declaration->fencing) {

@@ -9,8 +9,10 @@
 #include <system_error>
 
 #include "clusterd/base/time.h"
+#include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/fence_option.h"
+#include "clusterd/model/outcome.h"
 
 namespace clusterd {
 namespace {
@@ -44,6 +46,26 @@ Duration waits(const FenceDevice& device, Duration default_power_wait) {
 }
 
 }  // namespace
+
+Duration query_time(const DeviceStatus& known) {
+  return known.access.query > Duration(0) ? known.access.query : known.query_duration;
+}
+
+DeviceAccess planned_access(const FenceDevice& device, const DeviceStatus* known,
+                            std::uint32_t failures) {
+  // A firmware update may have removed the cipher suite, so ipmitool chooses in some attempts.
+  constexpr std::uint32_t kAttemptsPerChoice = 3;
+  if (known == nullptr) return {.query = device.timeout};
+  DeviceAccess access = known->access;
+  access.query = query_time(*known);
+  const bool drops_cipher = access.cipher != 0 && (failures + 1) % kAttemptsPerChoice == 0;
+  if (drops_cipher) access.cipher = 0;
+  // A device that responds but has not switched may have become slower than it was measured.
+  if (drops_cipher || known->failed_fence == Power::on || access.query == Duration(0)) {
+    access.query = device.timeout;
+  }
+  return access;
+}
 
 // Only a declared `power_timeout` counts. Its default would add 20 s for every device that hangs,
 // and the command has been sent by then, so a later query still finds its effect.

@@ -2,12 +2,14 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/late_cut.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/guest_evidence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/model/cluster/fence_timing.h"
 
 namespace clusterd {
 namespace {
@@ -209,17 +211,23 @@ std::optional<Duration> Downtime::fence(NodeId id) const {
   if (const auto seen = fences_.find(id); seen != fences_.end()) {
     return std::max(seen->second, drilled);
   }
-  if (drilled > Duration(0)) return drilled;
+  if (drilled > Duration(0)) return drilled + power_cut_wait(state_, id, levels.front());
   for (const auto& level : levels) {
     Duration slowest{0};
+    Duration waits{0};
     bool usable = !level.empty();
     for (const std::string& device : level) {
       usable = usable && is_device_verified(node, device, node.boot);
-      if (usable) slowest = std::max(slowest, node.device_status.at(device).query_duration);
+      const auto declared = state_.config.fence_devices.find(device);
+      usable = usable && declared != state_.config.fence_devices.end();
+      if (!usable) break;
+      slowest = std::max(slowest, query_time(node.device_status.at(device)));
+      waits = std::max(waits, declared_waits(declared->second));
     }
     if (usable && slowest > Duration(0)) {
       const Duration start = std::min(slowest, kAgentStart);
-      return start * 2 + (slowest - start) * kCallsPerFence;
+      return start * 2 + (slowest - start) * kCallsPerFence + waits +
+             power_cut_wait(state_, id, level);
     }
   }
   if (has_trusted_watchdog(state_, node)) return watchdog_expiry_wait(state_, *node.watchdog);
