@@ -55,6 +55,22 @@ class Bmc:
         save_process(self._pid_file, process)
         wait_until(self._responds, START_TIMEOUT, f"the BMC of {self._plan.name} responds")
 
+    def replace_with_pyghmi(self):
+        """Runs pyghmi instead of ipmi_sim until stop(). Its only fault is that of set_lossy()."""
+        self.stop()
+        network.set_switch_address(self._topology, self._address, present=True)
+        script = os.path.join(os.path.dirname(__file__), "pyghmi_bmc.py")
+        save_process(self._pid_file, spawn_detached(
+            [*network.enter(self._topology.switch_namespace), sys.executable, "-B", script,
+             self._topology.directory, self._plan.name, self._address, self._file("lossy")],
+            log=self._file("pyghmi.log")))
+        wait_until(self._responds, START_TIMEOUT, f"the BMC of {self._plan.name} responds")
+
+    def set_lossy(self, lossy):
+        """While `lossy`, pyghmi ignores the first two packets of each run of ipmitool. With the
+        timeouts of fence_ipmilan, that delays the run by 5 s."""
+        self._set_flag("lossy", "1" if lossy else None)
+
     def stop(self):
         """Stops the BMC. Commands that it has not yet carried out are lost."""
         network.set_switch_address(self._topology, self._address, present=False)

@@ -10,6 +10,9 @@ from .system import write_file
 
 STARTUP_WAIT = "20s"
 HOST_RESERVED_MIB = 64
+TUTORIAL_IPMI = "privlvl: operator, lanplus: 1"
+# Saves the search for a cipher suite, and the power_wait: ipmi_sim replies after the power is off.
+FAST_IPMI = "lanplus: 1, cipher: 3, power_wait: 0"
 MIGRATION = "{ transport: tcp }"  # the nodes of a lab have no certificates
 # For `settings`, where loop devices stand in for LUNs. No node can lose them, so they need no
 # heartbeat. write() adds this for its own guests, unless the test is about a lost storage.
@@ -32,7 +35,8 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
           pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None,
-          quorum_node=None, bmcs=False, dedicated_ports=False, on_quorum_loss=None):
+          quorum_node=None, bmcs=False, dedicated_ports=False, on_quorum_loss=None,
+          ipmi_options=FAST_IPMI):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -42,6 +46,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     min_healthy    The value of fencing.min_healthy.
     fence_timeout  The timeout of one fence agent call.
     fence_options  Additional fence agent options, as ", KEY: VALUE".
+    ipmi_options   The options of each device, other than its address and user.
     pdus           Whether each node has its PDU as a second fencing level.
     quorum_node    The node that has `role: quorum`, and nothing else.
     watchdog       The YAML of fencing.watchdog. Nodes then self-fence.
@@ -78,7 +83,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
-                     storage or {}, pdus, fence_options, min_healthy, migration_link,
+                     storage or {}, pdus, ipmi_options + fence_options, min_healthy, migration_link,
                      quorum_node, bmcs or not watchdog, dedicated_ports, on_quorum_loss) + sections)
     return path
 
@@ -103,15 +108,12 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
         lines += [f"    watchdog: {watchdog}", "    allow_unsafe_watchdog: true"]
     lines += ["", "fence_devices:" if bmcs else "fence_devices: {}"]
     for node in topology.nodes if bmcs else ():
-        # ipmi_sim rejects the default cipher suite, 17. The default power_wait of 2 s is not
-        # needed, because this BMC replies after the power is off.
         devices = {"bmc": node.bmc_address} | ({"pdu": node.pdu_address} if pdus else {})
         for device, address in devices.items():
             lines += [
                 f"  {device}-{node.name}:",
                 "    agent: fence_ipmilan",
-                f"    options: {{ ip: {address}, username: {BMC_USER}, lanplus: 1, cipher: 3,"
-                f" power_wait: 0{fence_options} }}",
+                f"    options: {{ ip: {address}, username: {BMC_USER}, {fence_options} }}",
                 f"    secrets: {{ password: {SECRET_FILE} }}",
                 f"    timeout: {fence_timeout}",
             ] + ["    dedicated_port: true"] * dedicated_ports

@@ -10,7 +10,7 @@ from . import actions, capabilities, generated_vms, network, shared_mount
 from .client import PING_GAP, Client
 from .cluster import Cluster, down
 from .configs import WEB_PORT
-from .declarations import MIGRATION
+from .declarations import MIGRATION, TUTORIAL_IPMI
 from .forwarder import forward
 from .guests import Guest
 from .notices import select
@@ -166,6 +166,7 @@ def set_up(cluster):
     for node in cluster.nodes.values():
         node.release_service("clusterd")
     cluster.initialize(via=VIA, workers=[], backup=SPARE, migration=MIGRATION,
+                       ipmi_options=TUTORIAL_IPMI,
                        vm_capacity=dict.fromkeys(cluster.nodes, 8))
     wait_online(cluster)
 

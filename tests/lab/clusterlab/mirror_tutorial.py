@@ -41,7 +41,6 @@ REPLACEMENTS = {
     "q1": "n3",
     "name: prod": f"name: prod\n  timers: {json.dumps(lean_lab.TIMERS)}\n"
                   "  fencing: { watchdog: { lease: 60s }, allow_unsafe_watchdog: true }",
-    "lanplus: 1 }": "lanplus: 1, cipher: 3 }\n    timeout: 120s",
     "    mirroring:": "    host_reserved: { memory: 512MiB, vcpus: 0 }\n    mirroring:",
     "debian-12-generic-amd64.qcow2": mirrors.IMAGE,
     "10GiB": "16MiB --memory 64MiB --timeout 300",

@@ -176,8 +176,7 @@ class Tutorial:
     def _run(self, node, block):
         files = re.findall(r"create `(\S+)`", block.prose)
         if files and block.language == "yaml":
-            # ipmi_sim rejects the default cipher suite, 17.
-            text = block.text.replace("lanplus: 1", "lanplus: 1, cipher: 3")
+            text = block.text
             if self.watchdogs:  # they are FIFOs
                 text = text.replace("cluster:\n",
                                     "cluster:\n  fencing: { allow_unsafe_watchdog: true }\n", 1)
