@@ -288,9 +288,11 @@ TEST_CASE("probes: a network check fails if the guest has no known address") {
 TEST_CASE("probes: failures are not reported while the guest's file systems are frozen") {
   Bench bench;
   bool is_frozen = true;
+  const bool is_changing = GENERATE(false, true);  // the freeze or the thaw has not returned yet
   bench.agent.on_command = [&](VmId,
                                const nlohmann::json& sent) -> libvirt::AgentReply<std::string> {
     REQUIRE(sent.at("execute") == "guest-fsfreeze-status");
+    if (is_frozen && is_changing) return frozen();
     return std::string(is_frozen ? R"({"return":"frozen"})" : R"({"return":"thawed"})");
   };
   bench.start();

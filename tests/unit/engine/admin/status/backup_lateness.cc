@@ -6,6 +6,7 @@
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_status.h"
+#include "tests/support/backup_bench.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/catch.h"
 #include "tests/support/notices.h"
@@ -261,6 +262,22 @@ TEST_CASE("backup status: a freeze that is not confirmed as over raises an alarm
   site.state().backups.freezes[site.vm_id("db")] = {};
   CHECK_FALSE(site.alarms(kFreezeAlarmAfter, notice::backup_guest_frozen));
   CHECK(site.alarms(kFreezeAlarmAfter + 1s, notice::backup_guest_frozen));
+}
+
+TEST_CASE("backup status: a job that waits for a slow freeze raises no alarm") {
+  test::BackupBench bench;
+  const OpId job = bench.begin_job();
+  const auto is_frozen = [&](Duration after) {
+    LocalView local;
+    local.quorate = local.active = true;
+    const auto status =
+        report_current_status(bench.state(), local, bench.state().time + after, nullptr);
+    return status.backups.vms.at(0).frozen_since.has_value();
+  };
+  CHECK_FALSE(is_frozen(7min));
+  CHECK(is_frozen(9min));
+  bench.cluster.must(ReportBackupJob{job, {1, 2}}, test::n1);
+  CHECK(is_frozen(2min));
 }
 
 }  // namespace backup_lateness_test

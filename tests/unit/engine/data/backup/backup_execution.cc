@@ -1,6 +1,7 @@
 // How a node runs backup jobs: the freeze intent (D3), the seal (D2), and making way (D7).
 
 #include "clusterd/engine/data/backup/backup_executor.h"
+#include "clusterd/engine/data/backup/job_request.h"
 #include "tests/support/backup_bench.h"
 #include "tests/support/catch.h"
 
@@ -227,6 +228,21 @@ TEST_CASE("Progress is logged at a limited rate, and only when it has changed") 
   }
   CHECK(reports == 6);
   CHECK(bench.backups().jobs.at(job).run->progress.done == 100);
+}
+
+TEST_CASE("Only the whole host name of a dead node marks a lock as stale") {
+  BackupBench bench;
+  NodeState& dead = bench.cluster.state().nodes.at(n2);
+  dead.dead[dead.boot] = {};
+  using Names = std::set<std::string>;
+  const auto stale = [&] {
+    return access_to(bench.state(), "vault", BackupJobKind::prune).dead_nodes;
+  };
+  CHECK(stale() == Names{"n2"});
+  dead.facts.host_name = "n2.example.com";
+  CHECK(stale() == Names{"n2.example.com"});
+  bench.cluster.state().nodes.at(n1).facts.host_name = "n2.example.com";
+  CHECK(stale().empty());
 }
 
 }  // namespace backup_execution_test

@@ -9,6 +9,7 @@
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/known_disks.h"
+#include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/readiness/conclusion.h"
 #include "clusterd/engine/vm/readiness/needs.h"
@@ -117,6 +118,32 @@ struct LiveBench : DeviceBench {
     return plan_reconfigurations(state()).empty() && !pending.empty() &&
            std::ranges::all_of(pending,
                                [&](const auto& one) { return one.reason->contains(reason); });
+  }
+};
+
+// web is growing to 2 GiB, and its guest agent has not replied yet.
+struct GrowthBench : LiveBench {
+  const std::string online = std::string(kOnlineKey) + kMemoryKey;
+
+  GrowthBench() {
+    set_agent(false);
+    cluster.must(sized(base, gib(2)));
+    cluster.must(ReconfigureVm{web});
+    report({{kMemoryKey, memory_of(gib(2))}});
+  }
+  void set_agent(bool replies) {
+    observe_vm(cluster.state(), web, web_state(), self_boot(), {DomainState::running, replies});
+  }
+  void end_offline(const std::string& key) {
+    cluster.must(ReconfigurationEnded{web_state().live.task.value().id, web, {}, false, {key}}, n1);
+  }
+  // Returns the memory above which the next task brings it online.
+  std::uint64_t begin_online() {
+    cluster.must(ReconfigureVm{web});
+    return web_state().live.task.value().changes.at(online).from.value().memory;
+  }
+  bool is_settled() {
+    return web_state().live == LiveChanges{} && report_pending_changes(state(), web).empty();
   }
 };
 
@@ -394,6 +421,87 @@ TEST_CASE_METHOD(LiveBench, "live changes: a VM grows only within its node and i
   CHECK(waits_for(notice::live_memory_step));
   cluster.must(sized(base, gib(2)));
   CHECK(plan_reconfigurations(state()).size() == 1);
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a large guest grows only in its memory blocks") {
+  cluster.must(sized(base, gib(6)));
+  DeviceSignature& running = web_state().definition.running[kMemoryKey];
+  const auto is_rejected = [&](std::uint64_t boot, std::uint64_t now, std::uint64_t wanted) {
+    running = memory_of(now).signature;
+    running.minimum = boot;
+    cluster.declaration("web").domain.signatures[kMemoryKey] = memory_of(wanted).signature;
+    return report_pending_changes(state(), web).at(0).reason->contains(notice::live_memory_step);
+  };
+  CHECK(is_rejected(gib(64), gib(64), gib(65)));
+  CHECK(is_rejected(gib(62), gib(62), gib(63)));
+  CHECK(is_rejected(gib(64), gib(65), gib(67)));
+  CHECK_FALSE(is_rejected(gib(64), gib(64), gib(66)));
+  CHECK_FALSE(is_rejected(gib(64), gib(65), gib(64)));
+  CHECK_FALSE(is_rejected(gib(61), gib(64), gib(65)));
+  cluster.state().feature_level = kGuestGrowthLevel - 1;
+  CHECK_FALSE(is_rejected(gib(64), gib(64), gib(65)));
+}
+
+TEST_CASE_METHOD(GrowthBench, "growth: it is pending until the guest agent has brought it online") {
+  SECTION("the agent has not replied") {
+    end_offline(kMemoryKey);
+  }
+  SECTION("the daemon has died") {
+    web_state().live.task.reset();
+  }
+  CHECK(waits_for(notice::live_waits_for_agent));
+  set_agent(true);
+  CHECK(begin_online() == gib(1));
+  CHECK(web_state().size.memory == gib(2));
+  end_task();
+  CHECK(web_state().live.offline.empty());
+  CHECK(report_pending_changes(state(), web).empty());
+}
+
+TEST_CASE_METHOD(GrowthBench, "growth: a second one does not hide the first") {
+  end_offline(kMemoryKey);
+  set_agent(true);
+  cluster.must(sized(base, gib(3)));
+  cluster.must(ReconfigureVm{web});
+  report({{kMemoryKey, memory_of(gib(3))}});
+  end_task();
+  CHECK(begin_online() == gib(1));
+}
+
+TEST_CASE_METHOD(GrowthBench, "growth: a guest without an agent has it pending only for its boot") {
+  end_offline(kMemoryKey);
+  const ClusterTime later = state().time + std::chrono::hours(1);
+  CHECK(report_pending_changes(state(), web, later).empty());
+  web_state().guest.proven.agent = true;
+  CHECK(report_pending_changes(state(), web, later).size() == 1);
+}
+
+TEST_CASE_METHOD(GrowthBench, "growth: a silent agent is tried a few times, and when it returns") {
+  end_offline(kMemoryKey);
+  set_agent(true);
+  for (std::uint32_t tries = 0; tries < kOnlineTries; ++tries) {
+    begin_online();
+    end_offline(online);
+  }
+  CHECK(waits_for(notice::live_not_online));
+  set_agent(false);
+  set_agent(true);
+  begin_online();
+  end_task({{online, {ChangeError::failed}}});
+  CHECK(waits_for(notice::live_not_online));
+}
+
+TEST_CASE_METHOD(GrowthBench, "growth: added memory is brought online again after a reboot") {
+  set_agent(true);
+  end_task();
+  CHECK(is_settled());
+  cluster.must(GuestRebooted{web, ""}, n1);
+  CHECK(begin_online() == gib(1));
+  end_task();
+  CHECK(is_settled());
+  cluster.state().feature_level = kGuestGrowthLevel - 1;
+  cluster.must(GuestRebooted{web, ""}, n1);
+  CHECK(is_settled());
 }
 
 TEST_CASE_METHOD(LiveBench, "live changes: a writable disk is neither replaced nor moved") {

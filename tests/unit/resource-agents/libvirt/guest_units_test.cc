@@ -1,0 +1,69 @@
+#include "resource-agents/libvirt/guest/guest_units.h"
+
+#include <cstdint>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+#include <string>
+
+#include "resource-agents/libvirt/guest/guest_agent.h"
+#include "tests/support/catch.h"
+
+namespace guest_units_test {
+namespace {
+
+using clusterd::libvirt::AgentFailure;
+using clusterd::libvirt::AgentReply;
+using clusterd::libvirt::GuestUnits;
+using Json = nlohmann::json;
+using State = GuestUnits::State;
+using Cpus = std::map<std::uint64_t, bool>;
+
+// It grows from two vCPUs to four. Its administrator has set the second one offline.
+struct Guest {
+  Cpus cpus{{0, true}, {1, false}};
+  std::optional<AgentFailure::Kind> failure;
+  GuestUnits units{[this](const std::string& text) { return reply_to(Json::parse(text)); },
+                   {.source = "2", .vcpus = 2},
+                   {.source = "4", .vcpus = 4}};
+
+  AgentReply<std::string> reply_to(const Json& command) {
+    if (failure) return AgentFailure{*failure, ""};
+    if (command.at("execute") == "guest-set-vcpus") {
+      for (const Json& cpu : command.at("arguments").at("vcpus")) {
+        cpus.at(cpu.at("logical-id")) = cpu.at("online");
+      }
+    }
+    Json list = Json::array();
+    for (const auto& [id, online] : cpus) list.push_back({{"logical-id", id}, {"online", online}});
+    return Json{{"return", list}}.dump();
+  }
+};
+
+}  // namespace
+
+TEST_CASE("guest units: only the new ones are set online, and all of them must appear") {
+  Guest guest;
+  const bool knows_present = GENERATE(true, false);
+  if (knows_present) REQUIRE(guest.units.remember_present());
+  guest.cpus[2] = true;
+  CHECK(guest.units.bring_online() == State::incomplete);
+  guest.cpus[3] = false;
+  CHECK(guest.units.bring_online() == State::incomplete);
+  CHECK(guest.units.bring_online() == State::online);
+  CHECK(guest.cpus == Cpus{{0, true}, {1, false}, {2, true}, {3, true}});
+}
+
+TEST_CASE("guest units: an agent without the commands needs no help, unlike a silent one") {
+  Guest guest;
+  guest.failure = AgentFailure::Kind::rejected;
+  CHECK(guest.units.bring_online() == State::online);
+  for (const auto kind : {AgentFailure::Kind::unresponsive, AgentFailure::Kind::frozen}) {
+    guest.failure = kind;
+    CHECK_FALSE(guest.units.remember_present());
+    CHECK(guest.units.bring_online() == State::unknown);
+  }
+}
+
+}  // namespace guest_units_test
