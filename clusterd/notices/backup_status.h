@@ -28,6 +28,8 @@ CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
                 "The backups of {vm} may not be usable. {reason}");
 CLUSTERD_NOTICE(alarm_backup_not_quiesced, (vm, detail),
                 "{vm} could not be frozen for its newest backup: {detail}");
+CLUSTERD_NOTICE(alarm_backup_not_copy_only, (vm, detail),
+                "{vm} was frozen for its newest backup, although {detail}");
 CLUSTERD_NOTICE(alarm_vm_without_backup, (vms, others),
                 "{vms}{others:? and % more} {vms:has|have} no backup policy");
 CLUSTERD_NOTICE(backup_guest_frozen, (vm, age),
