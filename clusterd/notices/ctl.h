@@ -141,7 +141,12 @@ CLUSTERD_NOTICE(doctor_pools_unchecked, (error),
                 "Cannot check whether libvirt's storage pools need a heartbeat device: {error}");
 CLUSTERD_NOTICE(doctor_locks_unchecked, (vm, cause),
                 "The disk locks of {vm} were not checked: {cause}");
-CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "Live migration to {nodes} is possible");
+CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "A test domain migrates to {nodes}");
+CLUSTERD_NOTICE(doctor_migration_vm_stays, (vm, node, reason),
+                "{vm} would stay on {node} in a drain: {reason}");
+CLUSTERD_NOTICE(doctor_migration_no_forecast, (node),
+                "The migration of the VMs on {node} was not checked. For the cause, run clusterctl "
+                "node drain {node} --dry-run");
 CLUSTERD_NOTICE(doctor_migration_unreachable, (source, nodes, error),
                 "A test migration from {source} to {nodes} has failed: {error}");
 CLUSTERD_NOTICE(doctor_migration_certificate_missing, (path),

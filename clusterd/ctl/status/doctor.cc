@@ -23,6 +23,7 @@
 #include "clusterd/backup/protocol/mover_process.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/json_report.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/cluster/node_test.h"
@@ -46,6 +47,7 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/run_failures.h"
+#include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/watchdog.h"
 #include "clusterd/os/helper/users.h"
@@ -155,7 +157,7 @@ void examine_beacon(Checks& checks) {
 
 // Returns whether the path exists and has one of the permission bits.
 bool has_permission_bit(const char* path, mode_t bits) {
-  struct stat info {};
+  struct stat info{};
   return ::stat(path, &info) == 0 && (info.st_mode & bits) != 0;
 }
 
@@ -373,9 +375,31 @@ void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Not
   }
 }
 
+// The test domain says nothing about the hardware of the running guests, so a forecast adds that.
+void examine_guest_hardware(const Options& options, const std::string& node, Checks& checks) {
+  const ControlReply reply = send_request(options, WhatIf{.drain = {node}});
+  if (reply.payload.empty()) {
+    return checks.add("migration", CheckResult::warning,
+                      notice::doctor_migration_no_forecast(node));
+  }
+  const auto names_any = [](const Notice& reason, const auto&... causes) {
+    return (reason.contains(causes) || ...);
+  };
+  const auto forecast = read_report<ForecastReport>(Json::parse(reply.payload));
+  for (const ForecastReport::Staying& one : forecast.staying) {
+    if (one.node == node && one.reason &&
+        names_any(*one.reason, notice::excluded_other_cpu_vendor, notice::excluded_other_processor,
+                  notice::excluded_running_cpu_features, notice::excluded_cpu_pool,
+                  notice::excluded_machine_type)) {
+      checks.add("migration", CheckResult::warning,
+                 notice::doctor_migration_vm_stays(one.vm, node, *one.reason));
+    }
+  }
+}
+
 // Checks live migration from this node, which a drain depends on. Needs root's keys.
-void examine_migration(const StatusReport& status, const Configuration& config, NodeId self,
-                       Checks& checks) {
+void examine_migration(const Options& options, const StatusReport& status,
+                       const Configuration& config, NodeId self, Checks& checks) {
   const bool used = std::any_of(config.vms.begin(), config.vms.end(), [&](const auto& vm) {
     return resolve(config, vm.second).migration == MigrationPolicy::live;
   });
@@ -391,6 +415,7 @@ void examine_migration(const StatusReport& status, const Configuration& config, 
   const host::MigrationPaths paths = host::check_migration_paths(config, name, name, others);
   if (!paths.reachable.empty()) {
     checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(paths.reachable));
+    examine_guest_hardware(options, name, checks);
   }
   for (const Notice& problem : paths.problems)
     checks.add("migration", CheckResult::warning, problem);
@@ -573,7 +598,7 @@ void examine_configuration(const Options& options, const StatusReport& status,
   if (runs_vms) {
     examine_isolation(status, corosync, config.cluster.watchdog, checks);
     examine_disk_locks(options, status.vms, config, checks);
-    examine_migration(status, config, corosync.self, checks);
+    examine_migration(options, status, config, corosync.self, checks);
   }
   for (const SharedTarget& shared : resolve_shared_targets(config)) {
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
