@@ -29,7 +29,7 @@ Result<bool> migrates_externally(const std::string& name, const std::string& dir
     if (kind == local) return false;
   }
   if (kind != "migration out") return true;  // a job of a later libvirt may move the guest too
-  return (job.attribute("flags").as_uint() & ~kOptionalMigrationFlags) != kOwnMigrationFlags;
+  return !are_own_migration_flags(job.attribute("flags").as_uint());
 }
 
 }  // namespace clusterd::libvirt

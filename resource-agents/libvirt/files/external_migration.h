@@ -20,7 +20,11 @@ inline constexpr const char* kStatusDirectory = "/run/libvirt/qemu";
 inline constexpr unsigned kOwnMigrationFlags =
     VIR_MIGRATE_PEER2PEER | VIR_MIGRATE_PAUSED | VIR_MIGRATE_ABORT_ON_ERROR;
 inline constexpr unsigned kOptionalMigrationFlags =
-    VIR_MIGRATE_LIVE | VIR_MIGRATE_AUTO_CONVERGE | VIR_MIGRATE_TLS;
+    VIR_MIGRATE_LIVE | VIR_MIGRATE_AUTO_CONVERGE | VIR_MIGRATE_TLS | VIR_MIGRATE_PARALLEL;
+
+[[nodiscard]] constexpr bool are_own_migration_flags(unsigned flags) {
+  return (flags & ~kOptionalMigrationFlags) == kOwnMigrationFlags;
+}
 
 // Returns true if the domain `name` has an outgoing migration job with other flags than those of
 // clusterd, or is paused for a migration and has no job: libvirt leaves the source in that state if

@@ -19,6 +19,7 @@
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/inventory/observe_devices.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
+#include "resource-agents/libvirt/operations/departures.h"
 #include "resource-agents/libvirt/operations/operations.h"
 #include "resource-agents/libvirt/stores/firmware_watch.h"
 
@@ -77,10 +78,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   void on_lifecycle(VmId vm, int event, int detail);
   // Runs `execute` in the VM's lane (worker_pool.h). At `until`, the operation ends as unknown with
   // `timeout_detail`. `set_name` names the diagnostics that were saved before it, if any.
-  template <class Request>
-  void perform(WorkKind kind, const Request& request, Clock::time_point until,
-               VmOperationEnded (*execute)(Session&, const OperationContext&, const Request&,
-                                           Clock::time_point),
+  template <class Request, class Execute>
+  void perform(WorkKind kind, const Request& request, Clock::time_point until, Execute execute,
                const char* timeout_detail, const std::string& set_name = "") {
     const auto core = shared_from_this();
     pool.submit({kind, request.vm, until,
@@ -101,6 +100,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                      if (ended.outcome != Outcome::failed_without_effect) core->announce(request);
                    }
                    core->finish(with_hook_records(session, std::move(ended)), ticket);
+                   core->departures.finish(request.vm);
                  },
                  [core, op = request.op, vm = request.vm, timeout_detail, set_name] {
                    core->expire_operation(op, vm, timeout_detail, set_name);
@@ -177,6 +177,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   DiagnosticsStore diagnostics;
   std::atomic<bool> dumping{false};  // a memory dump is in progress
   StopWaiter stops;
+  Departures departures;
   AgentCache agents;
   BlockJobCache block_jobs;
   SlowAgents slow_agents;

@@ -10,6 +10,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/model/limits.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/guest/diagnostics.h"
@@ -275,6 +276,7 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
     if (ticket.claim()) outbox.post(std::move(reply));
     return;
   }
+  if (ready) ready = departures.await(vm, deadline);
   if (ready) ready = session.ensure(deadline);
   if (ready && end != JobToEnd::nothing) {
     ready = end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
@@ -311,6 +313,7 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
                                           const ListDomains& request, Clock::time_point deadline) {
   Listing listing;
   Status ready = protection.write();
+  if (ready) ready = departures.await(std::nullopt, deadline);
   if (ready) ready = has_libvirt() ? session.ensure(deadline) : verify_absence();
   if (ready && !has_libvirt()) {
     listing.reply.query_id = request.query_id;
@@ -400,10 +403,19 @@ Status LibvirtHypervisor::admit(const AdmitMigration& request) {
 
 // The engine enforces the migration timeout with cancel(). This deadline is only a last resort.
 void LibvirtHypervisor::migrate(const DispatchMigration& request) {
-  const auto deadline = Clock::now() + request.settings.timeout + kMigrationGrace;
-  core_->perform(WorkKind::start, request, deadline, perform_migration,
+  const Duration timeout = request.settings.timeout;
+  const auto deadline =
+      Clock::now() + (timeout == Duration(0) ? limits::kDuration : timeout + kMigrationGrace);
+  const auto alive = std::make_shared<OpId>(request.op);  // as long as the work exists
+  const auto execute = [core = core_, alive](Session& session, const OperationContext& context,
+                                             const DispatchMigration& migration,
+                                             Clock::time_point until) {
+    return perform_migration(session, context, migration, until, core->departures);
+  };
+  core_->perform(WorkKind::start, request, deadline, execute,
                  "libvirt did not finish or abort the migration in time");
-  core_->pool.submit(follow_migration(request, deadline, core_->stops, core_->outbox, core_));
+  core_->pool.submit(
+      follow_migration(request, deadline, core_->stops, core_->outbox, core_, alive));
 }
 
 void LibvirtHypervisor::cancel(const CancelMigration& request) {

@@ -425,7 +425,7 @@ VmOperationEnded with_hook_records(const Session& session, VmOperationEnded ende
     return ended;
   }
   if (departures.value().contains(ended.vm)) ended.external = ExternalMigration::departed;
-  ended.devices = std::move(saved).value();
+  if (!ended.devices) ended.devices = std::move(saved).value();
   return ended;
 }
 

@@ -16,6 +16,8 @@ namespace {
 // One operation of libvirt rewrites the status file several times.
 constexpr std::chrono::milliseconds kStatusFileDelay{50};
 
+}  // namespace
+
 Result<std::optional<ObservedDevices>> devices_in(const char* xml, const std::string& origin,
                                                   bool saved) {
   pugi::xml_document document;
@@ -26,8 +28,6 @@ Result<std::optional<ObservedDevices>> devices_in(const char* xml, const std::st
   return std::optional(ObservedDevices{domain::read_running_devices(document.child("domain")),
                                        saved, read_domain_facts(xml).started_by});
 }
-
-}  // namespace
 
 Result<std::optional<ObservedDevices>> active_devices(Session& session, virDomainPtr domain) {
   const VmId vm = id_of(domain);  // first, because it clears libvirt's last error

@@ -14,6 +14,11 @@
 
 namespace clusterd::libvirt {
 
+// Returns the devices in a domain's XML. Fails if that is invalid, and then names its `origin`.
+[[nodiscard]] Result<std::optional<ObservedDevices>> devices_in(const char* xml,
+                                                                const std::string& origin,
+                                                                bool saved);
+
 // Returns the devices of an active domain, or nullopt if the domain has just been removed. Fails if
 // libvirt does.
 [[nodiscard]] Result<std::optional<ObservedDevices>> active_devices(Session& session,

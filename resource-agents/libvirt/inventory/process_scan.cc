@@ -82,6 +82,17 @@ char thread_state(const std::string& thread, std::string& problem) {
   return rest.size() > 2 ? rest[2] : '\0';
 }
 
+// Returns a field of a `stat` file by its number in proc_pid_stat(5), or 0 if it cannot be read.
+std::uint64_t stat_number(const std::string& thread, int field) {
+  std::string unreadable;
+  const std::string stat = read_file(thread + "/stat", unreadable);
+  std::istringstream fields(stat.substr(std::min(stat.rfind(')'), stat.size())));
+  std::string skipped;
+  for (int next = 2; next < field; ++next) fields >> skipped;
+  std::uint64_t number = 0;
+  return fields >> number ? number : 0;
+}
+
 // Returns true if the thread is blocked on I/O (D), or is running and may be about to block (R).
 bool is_in_kernel(const std::string& thread, std::string& problem) {
   const char state = thread_state(thread, problem);
@@ -210,6 +221,26 @@ bool is_exiting(pid_t pid, const std::string& proc_directory) {
       read_file(fmt::format("{}/{}/status", proc_directory, pid), unreadable);
   return !status.empty() && status_numbers(status, "VmSize").empty() &&
          has_thread(pid, proc_directory, is_in_kernel);
+}
+
+bool has_ended(pid_t pid, const std::string& proc_directory) {
+  constexpr int kFlagsField = 9;
+  constexpr int kThreadsField = 20;
+  constexpr std::uint64_t kExitingFlag = 0x4;  // PF_EXITING, which is never cleared
+  const auto exits = [](const std::string& thread) {
+    return (stat_number(thread, kFlagsField) & kExitingFlag) != 0;
+  };
+  const std::string process = fmt::format("{}/{}", proc_directory, pid);
+  if (!exits(process)) return ::access(process.c_str(), F_OK) != 0 && errno == ENOENT;
+  std::string unreadable;
+  std::vector<std::string> exiting = numbers_in(process + "/task", unreadable);
+  const auto is_other = [&](const std::string& id) { return !exits(process + "/task/" + id); };
+  std::erase_if(exiting, is_other);
+  // A listing can miss threads while others disappear. Those that were exiting before the count,
+  // and still exist after it, must therefore be all that were counted.
+  const std::uint64_t threads = stat_number(process, kThreadsField);
+  std::erase_if(exiting, is_other);
+  return threads != 0 && exiting.size() == threads;
 }
 
 bool waits_for_storage(pid_t pid, const std::string& proc_directory) {

@@ -37,6 +37,10 @@ using QemuUsers = std::optional<std::set<uid_t>>;
                                                 const std::string& proc_directory = "/proc");
 // Returns whether the process is exiting. That takes long with much memory or with pending I/O.
 [[nodiscard]] bool is_exiting(pid_t pid, const std::string& proc_directory = "/proc");
+// Returns whether the process is gone, or all its threads have begun to exit in the kernel. A
+// signal that is only pending does not count, because its thread may be in the middle of a write.
+// If the pid has been reused, the earlier process is gone, so a true result holds for it too.
+[[nodiscard]] bool has_ended(pid_t pid, const std::string& proc_directory = "/proc");
 // Returns whether a thread is in uninterruptible sleep, or waits for a FUSE server.
 [[nodiscard]] bool waits_for_storage(pid_t pid, const std::string& proc_directory = "/proc");
 

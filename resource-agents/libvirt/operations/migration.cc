@@ -3,6 +3,9 @@
 #include <fmt/core.h>
 #include <libvirt/libvirt.h>
 
+#include <cstdint>
+#include <functional>
+#include <future>
 #include <iterator>
 #include <map>
 #include <memory>
@@ -16,6 +19,8 @@
 #include "clusterd/os/migration_ports.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/inventory/observe_devices.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 #include "resource-agents/libvirt/operations/classify_error.h"
 #include "resource-agents/libvirt/operations/migration_connection.h"
 
@@ -23,6 +28,9 @@ namespace clusterd::libvirt {
 namespace {
 
 constexpr std::chrono::milliseconds kMigrationPollInterval{100};
+constexpr std::chrono::milliseconds kDeparturePollInterval{10};  // adds to the guest's downtime
+// The connections for the guest's memory, besides QEMU's main one. Each has a thread on both nodes.
+constexpr int kMemoryChannels = 2;
 
 class Parameters {
  public:
@@ -37,6 +45,9 @@ class Parameters {
   [[nodiscard]] bool add(const char* name, unsigned long long value) {
     return virTypedParamsAddULLong(&list_, &count_, &room_, name, value) == 0;
   }
+  [[nodiscard]] bool add(const char* name, int value) {
+    return virTypedParamsAddInt(&list_, &count_, &room_, name, value) == 0;
+  }
   [[nodiscard]] virTypedParameterPtr list() const { return list_; }
   [[nodiscard]] unsigned int count() const { return static_cast<unsigned int>(count_); }
 
@@ -50,6 +61,9 @@ struct GuestJob {
   int operation = VIR_DOMAIN_JOB_OPERATION_UNKNOWN;
   unsigned long long total = 0;  // bytes
   unsigned long long left = 0;
+  unsigned long long transferred = 0;
+  unsigned long long pass = 0;
+  int throttle = 0;  // percent
 };
 
 // Returns the domain's current job, or nullopt if it has none or libvirt fails.
@@ -63,6 +77,9 @@ std::optional<GuestJob> job_of(Session& session, virDomainPtr domain) {
   virTypedParamsGetInt(stats, count, VIR_DOMAIN_JOB_OPERATION, &job.operation);
   virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_DATA_TOTAL, &job.total);
   virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_DATA_REMAINING, &job.left);
+  virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_DATA_PROCESSED, &job.transferred);
+  virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_MEMORY_ITERATION, &job.pass);
+  virTypedParamsGetInt(stats, count, VIR_DOMAIN_JOB_AUTO_CONVERGE_THROTTLE, &job.throttle);
   virTypedParamsFree(stats, count);
   return type == VIR_DOMAIN_JOB_NONE ? std::nullopt : std::optional(job);
 }
@@ -94,9 +111,11 @@ Status transfer_guest(Session& session, const OperationContext& context,
   const DomainFacts facts = read_domain_facts(queried.value().xml);
   if (Status idle = check_no_job(session, domain.get(), facts); !idle) return idle;
   Parameters parameters;
-  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, migration_data_uri(request.address));
+  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, migration_data_uri(request.address)) &&
+            parameters.add(VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS, kMemoryChannels);
   if (request.settings.bandwidth) {
-    ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *request.settings.bandwidth);
+    const unsigned long long bandwidth = *request.settings.bandwidth;
+    ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, bandwidth);
   }
   if (!ok) return last_error("cannot set the migration parameters");
   return context.snapshots.without_snapshots(session, domain.get(), [&]() -> Status {
@@ -106,6 +125,26 @@ Status transfer_guest(Session& session, const OperationContext& context,
         parameters.list(), parameters.count(), migration_flags(request.settings, facts));
     return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
   });
+}
+
+// Returns the domain with its process, or nullopt if that process cannot be identified.
+std::optional<RecordedDomain> identify_qemu(Session& session, VmId vm) {
+  const Domain domain = find_domain(session, vm);
+  const auto recorded = domain ? recorded_domain(virDomainGetName(domain.get())) : std::nullopt;
+  return recorded && recorded->vm == vm && open_qemu(*recorded) ? recorded : std::nullopt;
+}
+
+// Waits for `call`, and returns nullopt. Returns the final devices if the guest departs before.
+std::optional<ObservedDevices> await_departure(const std::shared_future<Status>& call,
+                                               const std::optional<RecordedDomain>& qemu) {
+  while (qemu && call.wait_for(kDeparturePollInterval) != std::future_status::ready) {
+    const auto xml = departed_domain(qemu->name, qemu->pid);
+    if (!xml) continue;
+    const auto devices = devices_in(xml->c_str(), "libvirt's status file", true);
+    if (devices) return devices.value();
+  }
+  call.wait();
+  return std::nullopt;
 }
 
 Status end_primary(Session& session, const OperationContext& context,
@@ -162,8 +201,12 @@ std::string blocked_by_job(const std::string& job, const std::string& command) {
 
 // VIR_MIGRATE_PAUSED is essential: if the target's final reply is lost, libvirt resumes the guest
 // on the source, so without it both copies would run. Never add VIR_MIGRATE_UNSAFE or post-copy.
+//
+// VIR_MIGRATE_PARALLEL keeps the memory off QEMU's main connection. Two threads share that TLS
+// session, and can crash QEMU when GnuTLS renews its key after 2^24 records (QEMU's issue 1937).
 unsigned int migration_flags(const MigrationSettings& settings, const DomainFacts& facts) {
   unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
+  flags |= VIR_MIGRATE_PARALLEL;
   if (!facts.emulated) flags |= VIR_MIGRATE_LIVE;
   if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
   if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
@@ -192,15 +235,25 @@ std::string guest_job_text(const std::string& vm, int operation) {
 }
 
 VmOperationEnded perform_migration(Session& session, const OperationContext& context,
-                                   const DispatchMigration& request, Clock::time_point deadline) {
+                                   const DispatchMigration& request, Clock::time_point deadline,
+                                   Departures& departures) {
   VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, ""};
   const Status connected = session.ensure(deadline);
   if (!connected) {
     ended.detail = connected.error().message;
     return ended;
   }
-  const Status copied = request.hands_over ? end_primary(session, context, request)
-                                           : transfer_guest(session, context, request);
+  const auto qemu = request.hands_over ? std::nullopt : identify_qemu(session, request.vm);
+  const std::shared_future<Status> call =
+      std::async(std::launch::async, request.hands_over ? end_primary : transfer_guest,
+                 std::ref(session), std::cref(context), std::cref(request));
+  ended.devices = await_departure(call, qemu);
+  if (ended.devices) {
+    departures.add(request.vm, call);
+    ended.outcome = Outcome::done;
+    return ended;
+  }
+  const Status& copied = call.get();
   if (!copied) ended.detail = copied.error().message;
   if (reports_qemu_exit(ended.detail)) ended.start_error = StartError::unrecognized;
   // The source can stay paused for the migration (`paused_incoming`) shortly after the call.
@@ -223,19 +276,20 @@ VmOperationEnded perform_migration(Session& session, const OperationContext& con
 }
 
 Work follow_migration(const DispatchMigration& request, Clock::time_point deadline,
-                      StopWaiter& stops, Outbox& outbox, std::shared_ptr<const void> owner) {
-  const auto follow = [&stops, &outbox, owner = std::move(owner), op = request.op, vm = request.vm](
-                          Session& session, const Ticket& ticket) {
-    // libvirt has no progress event, so the job is polled.
+                      StopWaiter& stops, Outbox& outbox, std::shared_ptr<const void> owner,
+                      std::weak_ptr<const void> migration) {
+  const auto follow = [&stops, &outbox, owner = std::move(owner), migration = std::move(migration),
+                       op = request.op, vm = request.vm](Session& session, const Ticket& ticket) {
+    // libvirt has no progress event, so the job is polled. The engine cancels a migration without
+    // reports, so a failed call must not end them.
     static constexpr std::chrono::milliseconds kPause{5000};
-    int polls_left = 3;  // until the migration begins; after that, one miss ends the loop
-    while (polls_left > 0 && stops.pause(kPause) && !ticket.claimed()) {
-      if (!session.ensure(Clock::now() + kPause)) return;
+    while (stops.pause(kPause) && !migration.expired() && !ticket.claimed()) {
+      if (!session.ensure(Clock::now() + kPause)) continue;
       const Domain domain = find_domain(session, vm);
       const auto job = domain ? job_of(session, domain.get()) : std::nullopt;
-      const bool outgoing = job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
-      if (outgoing) outbox.post(CopyProgress{op, vm, job->total, job->left});
-      polls_left = outgoing ? 1 : polls_left - 1;
+      if (!job || job->operation != VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT) continue;
+      outbox.post(CopyProgress{op, vm, job->total, job->left, job->transferred, job->pass,
+                               static_cast<std::uint32_t>(job->throttle)});
     }
   };
   return {WorkKind::query, std::nullopt, deadline, follow, {}};
@@ -254,7 +308,14 @@ Status end_migration(Session& session, VmId vm, bool outgoing, Clock::time_point
     if (closed && closed.value()) problem += ", so the connection to the target was closed";
     return Error{problem};
   }
+  // QEMU's abort waits for its parallel channels, which block if the target is unreachable.
+  constexpr std::chrono::seconds kAbortWait{2};
+  auto disconnect_at = Clock::now() + kAbortWait;
   while (is_migrating_out(session, domain.get())) {
+    if (Clock::now() >= disconnect_at) {
+      if (const auto closed = disconnect_migration(session, vm); !closed) return closed.error();
+      disconnect_at = Clock::now() + kAbortWait;
+    }
     session.count("virDomainAbortJob");
     if (virDomainAbortJob(domain.get()) < 0) virResetLastError();  // the job may have just ended
     if (Clock::now() + kMigrationPollInterval >= until)

@@ -8,6 +8,7 @@
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/vm/vm.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/operations/departures.h"
 #include "resource-agents/libvirt/operations/operations.h"
 
 namespace clusterd::libvirt {
@@ -24,20 +25,25 @@ namespace clusterd::libvirt {
 [[nodiscard]] std::string guest_job_text(const std::string& vm, int operation);
 
 // Migrates the guest, and blocks until the transfer has ended. The outcome is `done` only if
-// libvirt reported success and a query then finds the domain absent.
+// departed_domain() proves it, or if libvirt reported success and a query then finds the domain
+// absent. In the first case, libvirt's call continues in `departures`, and uses `session`,
+// `context` and `request` until Departures::finish() returns.
 [[nodiscard]] VmOperationEnded perform_migration(Session& session, const OperationContext& context,
                                                  const DispatchMigration& request,
-                                                 Clock::time_point deadline);
+                                                 Clock::time_point deadline,
+                                                 Departures& departures);
 
-// Returns work that posts CopyProgress every five seconds until the migration ends. `owner` keeps
+// Returns work that posts CopyProgress every five seconds until `migration` expires. `owner` keeps
 // `stops` and `outbox` alive.
 [[nodiscard]] Work follow_migration(const DispatchMigration& request, Clock::time_point deadline,
                                     StopWaiter& stops, Outbox& outbox,
-                                    std::shared_ptr<const void> owner);
+                                    std::shared_ptr<const void> owner,
+                                    std::weak_ptr<const void> migration);
 
 // Aborts an outgoing migration of the VM, if there is one. Fails if it is still in progress at
 // `until`, or if QEMU's monitor hangs and `outgoing` is set (this node is the migration's source).
-// In that case it closes the migration's connection, so that a later call can succeed.
+// In that case it closes the migration's connections, so that a later call can succeed. It also
+// closes them if the abort takes long.
 [[nodiscard]] Status end_migration(Session& session, VmId vm, bool outgoing,
                                    Clock::time_point until);
 

@@ -35,6 +35,7 @@ Result<bool> close_migration_connections(pid_t qemu, Connections which) {
   if (!listed) return listed.error();
   const std::string owner = fmt::format("\",pid={},", qemu);
   bool found = false;
+  std::string still_open;
   std::istringstream lines(listed.value());
   for (std::string line; std::getline(lines, line);) {
     std::size_t unread = 0;
@@ -49,9 +50,14 @@ Result<bool> close_migration_connections(pid_t qemu, Connections which) {
     if (!closed) return closed.error();
     // ss succeeds even if it has closed nothing, but it lists only the closed connections.
     if (trimmed(closed.value()).empty()) {
-      return Error{fmt::format("the kernel has not closed the connection to {}", peer)};
+      still_open = peer;
+    } else {
+      found = true;
     }
-    found = true;
+  }
+  // QEMU itself closes the other channels when one has failed.
+  if (!found && !still_open.empty()) {
+    return Error{fmt::format("the kernel has not closed the connection to {}", still_open)};
   }
   return found;
 }

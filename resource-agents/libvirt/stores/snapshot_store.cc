@@ -199,6 +199,8 @@ FirmwareCaptured SnapshotStore::capture(Session& session, const CaptureFirmware&
   if (request.active) {
     done = session.ensure(deadline);
     if (done) done = capture_active(session, request, captured);
+  } else if (const auto leaving = find_leaving(request.vm)) {
+    done = seal(request, *leaving, captured.files);
   } else if (files_.has(request.vm, SnapshotRecord::last)) {
     done = seal(request, files_.read(request.vm, SnapshotRecord::last), captured.files);
   } else if (files_.has(request.vm, SnapshotRecord::received)) {
@@ -399,8 +401,22 @@ Status SnapshotStore::without_snapshots(Session& session, virDomainPtr domain,
   constexpr std::chrono::seconds kLongestWait{30};
   const std::unique_lock lock(guest_of(id_of(domain)).changing, kLongestWait);
   if (!lock) return Error{"libvirt is still busy with the snapshots or checkpoints of the domain"};
-  const Status ready = move_aside(session, domain);
-  return ready ? migrate() : ready;
+  if (Status ready = move_aside(session, domain); !ready) return ready;
+  const auto defined = files_.read_defined(virDomainGetName(domain));
+  if (!defined) return defined.error();
+  std::unique_lock entries(mutex_);
+  leaving_[id_of(domain)] = defined.value();
+  entries.unlock();
+  Status migrated = migrate();
+  entries.lock();
+  leaving_.erase(id_of(domain));
+  return migrated;
+}
+
+std::optional<SnapshotMetadata> SnapshotStore::find_leaving(VmId vm) {
+  const std::lock_guard lock(mutex_);
+  const auto found = leaving_.find(vm);
+  return found == leaving_.end() ? std::nullopt : std::optional(found->second);
 }
 
 Status SnapshotStore::move_aside(Session& session, virDomainPtr domain) {

@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <string>
 
@@ -51,6 +52,7 @@ class SnapshotStore {
   };
 
   [[nodiscard]] Guest& guest_of(VmId vm);
+  [[nodiscard]] std::optional<SnapshotMetadata> find_leaving(VmId vm);
   [[nodiscard]] Result<SnapshotMetadata> open_logged(const CaptureFirmware& request);
   [[nodiscard]] Status seal(const CaptureFirmware& request, const Result<SnapshotMetadata>& defined,
                             FirmwareFiles& sealed);
@@ -73,6 +75,9 @@ class SnapshotStore {
   std::map<VmId, Guest> guests_;
   std::map<std::string, std::set<std::string>> watched_;  // by root; for the watcher's thread
   DirectoryWatcher watcher_;  // last, because its thread uses the other members
+  // libvirt's entries of the domains that are migrating. A migration can be reported before the
+  // hook has saved them (operations/departures.h). Guarded by mutex_.
+  std::map<VmId, SnapshotMetadata> leaving_;
 };
 
 }  // namespace clusterd::libvirt
