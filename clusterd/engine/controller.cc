@@ -133,14 +133,15 @@ class Controller::Impl final : public StepContext, public Components {
     // Closed operations are dropped before new ones begin: the phases of a migration share one id,
     // and a fence agent must be killed before the next one for the same node starts.
     fences.cancel_closed(*this);
+    migrations.follow_exits();
     vms.report_results(*this);
     fences.report_results(*this);
     vms.resolve_unknown(*this);
     blocked_libvirt.reconcile(*this);
     migrations.cancel_without_quorum(*this);
     pairs.reconcile(*this);
-    resources.reconcile(*this);
-    mirrors.reconcile(*this);
+    resources.reconcile(*this, migrations.exiting());
+    mirrors.reconcile(*this, migrations.exiting());
     volumes.reconcile(*this, cleanup.is_active());
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
     if (is_voter()) {

@@ -121,6 +121,9 @@ auto vms(const DedupKey& by_type) {
       [](const AdmitVm& b) {
         return row(all_nodes, awaited, of_operation(migration_admission, b.op), kAny);
       },
+      [](const ExtendMigration& b) {
+        return row(all_nodes, logged, of_operation(migration_admission, b.op), b.vm);
+      },
       [](const VmOperationResult& b) {
         return row(all_nodes, logged, of_operation(operation_result, b.op), b.vm);
       },

@@ -35,12 +35,12 @@
 #include "clusterd/model/vm/fault_tolerance.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/guest_details.h"
+#include "clusterd/model/vm/guest_record.h"
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/inventory.h"
 #include "clusterd/model/vm/mirror.h"
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/model/vm/reconfiguration.h"
-#include "clusterd/model/vm/guest_record.h"
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
 #include "clusterd/model/vm/volume.h"
@@ -67,7 +67,7 @@ struct BodyTypes {
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
       AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
       ReportPair, ReportGuest, ReportNfsClient, NfsOwnerReleased, ReportCensus, PutQuestions,
-      ShareAnswers, VolumesSurveyed>;
+      ShareAnswers, VolumesSurveyed, ExtendMigration>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -53,7 +53,22 @@ CLUSTERD_NOTICE(migration_abort_quorum_lost, (node), "{node} has lost quorum");
 CLUSTERD_NOTICE(migration_abort_vm_not_wanted, (), "the VM is no longer supposed to run");
 CLUSTERD_NOTICE(migration_abort_not_admitted, (node), "{node} did not prepare for the VM in time");
 CLUSTERD_NOTICE(migration_abort_timed_out, (timeout),
-                "the migration did not finish within {timeout} (the VM's migration_timeout, or "
-                "cluster.migration.timeout)");
+                "the migration did not finish within {timeout}. Raise or remove the VM's "
+                "migration_timeout or cluster.migration.timeout, and apply the declarations");
+CLUSTERD_NOTICE(migration_abort_stalled, (duration),
+                "the migration transferred almost no data for {duration}. Check the network "
+                "between the nodes, and their storage");
+CLUSTERD_NOTICE(migration_abort_outpaced, (throttle),
+                "the guest changes its memory faster than it can be copied, even when it is "
+                "throttled by {throttle}%. Migrate it when it is less busy, provide more "
+                "bandwidth, or declare `migration: restart`");
+CLUSTERD_NOTICE(migration_abort_outpaced_unthrottled, (),
+                "the guest changes its memory faster than it can be copied. Enable "
+                "cluster.migration.auto_converge, migrate the guest when it is less busy, or "
+                "provide more bandwidth");
+
+// Why a VM is not migrated automatically.
+CLUSTERD_NOTICE(migration_abandoned, (problem),
+                "only a new `vm migrate` or `node drain` repeats its migration: {problem}");
 
 }  // namespace clusterd::notice

@@ -249,6 +249,12 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
   if (same.kind == VmOpKind::start && (ours || step.did<InventoryDone>() != nullptr)) {
     same.deadline = is.operation->deadline;  // the start became stuck, or ceased to be
   }
+  if (const auto* more = step.did<ExtendMigration>(); more != nullptr && more->op == same.id) {
+    REQUIRE(step.sent_by(same.executor));
+    REQUIRE(is.operation->deadline >= same.deadline);
+    same.migration->first_deadline = same.migration->first_deadline.value_or(same.deadline);
+    same.deadline = is.operation->deadline;
+  }
   if (const auto* admit = step.did<AdmitVm>(); admit != nullptr && admit->op == same.id) {
     REQUIRE(step.sent_by(same.migration.value().target));
     same.migration->admitted = true;

@@ -145,6 +145,7 @@ class Describer {
     return fmt::format("secondary {} of {}: {}{}", b.secondary.str(), vm(b.vm), label(b.status),
                        because(b.problem));
   }
+  std::string operator()(const ExtendMigration& b) const { return "ExtendMigration " + vm(b.vm); }
   std::string operator()(const AdmitVm& b) const { return "AdmitVm " + vm(b.vm); }
   std::string operator()(const OperatePower& b) const {
     return fmt::format("{} {}, executor {}", label(b.kind), node(b.target.node), node(b.executor));

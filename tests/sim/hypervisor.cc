@@ -429,8 +429,10 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
 
 // The result describes some moment between the query and the reply.
 void SimHypervisor::reply_to_query(VmId vm, std::uint64_t query, bool describe) {
-  // A start that waits for its storage holds the lock of the domain.
-  const bool is_locked = host_.starting.contains(vm) && env_.waits_for_storage(host_, vm);
+  // A start that waits for its storage holds the lock of the domain, and so does a migration
+  // whose QEMU is exiting.
+  const bool is_locked =
+      (host_.starting.contains(vm) && env_.waits_for_storage(host_, vm)) || exiting_.contains(vm);
   if (is_locked || !available_ || env_.prng.chance(env_.faults.query_times_out)) {
     host_.libvirt_failed_at = env_.queue.now();
     post_later(seconds(5), DomainQueried{vm, query, std::nullopt});

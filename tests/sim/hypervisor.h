@@ -156,6 +156,12 @@ class SimHypervisor final : public Hypervisor {
   void set_query_delay(SimTime extra) { query_delay_ = extra; }
   // Sets the duration of the next outgoing migration.
   void set_next_copy(SimTime time) { next_copy_ = time; }
+  // Sets how all further outgoing migrations go. Only a cancellation ends one that does not
+  // converge.
+  enum class CopyCourse { converges, stalls, diverges };
+  void set_copy_course(CopyCourse course) { course_ = course; }
+  // Sets how long a QEMU needs to exit after its migration. Queries of its VM fail meanwhile.
+  void set_exit_time(SimTime time) { exit_time_ = time; }
   // Reports the progress of the VM's outgoing migration, which must be in progress.
   void report_progress(VmId vm, std::uint64_t percent) {
     constexpr std::uint64_t kMemory = 1ULL << 30;
@@ -199,6 +205,8 @@ class SimHypervisor final : public Hypervisor {
   void restore_firmware(const DispatchStart& request);
   void boot_guest(VmId vm);
   void copy(const DispatchMigration& request, std::uint64_t session);
+  void report_copy(const DispatchMigration& request, std::uint64_t session, CopyCourse course,
+                   SimTime end, std::uint64_t number);
   void hand_over(const DispatchMigration& request, std::uint64_t session);
   void end_copy(const DispatchMigration& request, std::uint64_t session, std::string why,
                 StartError error = StartError::timeout);
@@ -246,6 +254,9 @@ class SimHypervisor final : public Hypervisor {
   int failing_starts_ = 0;
   SimTime query_delay_{0};
   std::optional<SimTime> next_copy_;
+  CopyCourse course_ = CopyCourse::converges;
+  SimTime exit_time_{0};
+  std::set<VmId> exiting_;
   // in progress, with the session that started each
   std::map<OpId, std::pair<DispatchMigration, std::uint64_t>> copies_;
   std::map<VmId, std::uint64_t> controls_;  // counts the requests for each primary

@@ -5,6 +5,7 @@
 // confirmation is lost (finish_lost), the source resumes and a stale copy remains on the target. If
 // the source's libvirt dies first (handover_interrupted), the guest stays paused after libvirt
 // restarts. Source: libvirt 9.0, qemu_migration.c and qemuProcessRecoverMigrationOut().
+#include <algorithm>
 #include <utility>
 
 #include "tests/sim/hypervisor.h"
@@ -87,7 +88,30 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
   if (env_.prng.chance(env_.faults.migration_slow)) time = env_.between(seconds(30), seconds(400));
   if (next_copy_) time = *std::exchange(next_copy_, std::nullopt);
   copies_[request.op] = {request, session};
+  const CopyCourse course = course_;
+  report_copy(request, session, course, env_.queue.now() + time, 1);
+  if (course != CopyCourse::converges) return;
   env_.on_host(host_, time, [this, request, session] { hand_over(request, session); });
+}
+
+// Reports less often than libvirt, which saves time. A converging copy needs one pass.
+void SimHypervisor::report_copy(const DispatchMigration& request, std::uint64_t session,
+                                CopyCourse course, SimTime end, std::uint64_t number) {
+  constexpr seconds kInterval{20};
+  constexpr std::uint64_t kMemory = 1ULL << 30;
+  if (course == CopyCourse::converges && env_.queue.now() + kInterval >= end) return;
+  env_.on_host(host_, kInterval, [=, this] {
+    if (session != session_ || !copies_.contains(request.op)) return;
+    CopyProgress progress{request.op, request.vm, kMemory, kMemory / 2, kMemory * number, 1};
+    if (course == CopyCourse::stalls) progress.transferred = kMemory / 2;
+    if (course == CopyCourse::diverges) {
+      progress.pass = 2 * number;
+      const auto throttle = static_cast<std::uint32_t>(std::min<std::uint64_t>(10 * number, 99));
+      progress.throttle = request.settings.auto_converge ? throttle : 0;
+    }
+    post(progress);
+    report_copy(request, session, course, end, number + 1);
+  });
 }
 
 // libvirt's keepalive discards an incoming domain when its source stops responding.
@@ -153,6 +177,10 @@ void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t se
   VmOperationEnded ended{request.op, request.vm, outcome, DomainState::absent, ""};
   ended.changed_blocks =
       end_qemu(request.vm, StopCause::migrated, request.records_changes && available_);
+  if (exit_time_ != SimTime(0)) {
+    exiting_.insert(request.vm);
+    env_.on_host(host_, exit_time_, [this, vm = request.vm] { exiting_.erase(vm); });
+  }
   if (session != session_) return;
   post_later(env_.between(milliseconds(11), milliseconds(50)), std::move(ended));
 }

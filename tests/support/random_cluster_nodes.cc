@@ -178,6 +178,12 @@ void RandomCluster::report_vm(NodeId id, const VmId& vm) {
 
 void RandomCluster::admit_migration(NodeId id) {
   for (const auto& [vm_id, vm] : state_.vms) {
+    const bool copies = vm.operation && vm.operation->kind == VmOpKind::migrate &&
+                        vm.operation->executor == host(id);
+    if (copies && prng_.chance(300)) {
+      machines_.at(id).outbox.push_back(
+          submit(id, ExtendMigration{vm.operation->id, vm_id}).message);
+    }
     const bool is_due = vm.operation && vm.operation->kind == VmOpKind::migrate &&
                         migrates_to(*vm.operation, host(id)) && !vm.operation->migration->admitted;
     if (!is_due || !prng_.chance(700)) continue;

@@ -19,9 +19,17 @@
 #include "clusterd/model/serialization.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/requests.h"
 
 namespace clusterd::ctl {
 namespace {
+
+// The cluster itself cancels a migration that makes no progress. A shutdown has a fixed limit.
+bool extends_timeout(const ControlRequest& request, const ControlReply& reply) {
+  const auto* node = std::get_if<NodeCommand>(&request);
+  return (node == nullptr || !node->for_shutdown) && !reply.notices.empty() &&
+         reply.notices.back() == notice::progress_migration;
+}
 
 constexpr Duration kSendTimeout{10000};
 constexpr Duration kProgressPoll{1000};
@@ -88,9 +96,8 @@ ControlReply send_to_local_daemon(const Options& options, const ControlRequest& 
     if (!reply->more) return *reply;
     if (!reply->notices.empty()) step = render(reply->notices.back());
     if (options.json || !on_progress) print_progress(options, *reply);
-    if (!on_progress) continue;
-    on_progress(*reply);
-    deadline = Clock::now() + options.timeout;
+    if (on_progress) on_progress(*reply);
+    if (on_progress || extends_timeout(request, *reply)) deadline = Clock::now() + options.timeout;
   }
   if (is_change) return {ReplyCode::unknown, {notice::ctl_command_timed_out(options.timeout)}};
   return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};

@@ -136,11 +136,12 @@ Status save_record(const UpdateHost& host) {
 }
 
 Result<Json> call_clusterctl(const UpdateHost& host, const std::vector<std::string>& arguments,
-                             Duration timeout) {
+                             Duration timeout, bool migrates) {
+  constexpr Duration kLongestMigrations = std::chrono::hours(7 * 24);
   std::vector<std::string> command{"clusterctl", "--json", "--quiet", "--timeout",
                                    std::to_string(timeout.count() / 1000)};
   command.insert(command.end(), arguments.begin(), arguments.end());
-  timeout += kLoginAllowance;
+  timeout += migrates ? kLongestMigrations : kLoginAllowance;
   const auto ran = host.ssh ? run_over_ssh("root@" + host.ssh->destination, command, timeout)
                             : run_own_program(command, timeout);
   if (!ran) return ran.error();

@@ -76,10 +76,12 @@ struct UpdateHost {
 [[nodiscard]] Status save_record(const UpdateHost& host);
 
 // Runs the host's clusterctl, and returns its last JSON document. Fails with the text of the
-// notices if that is an unsuccessful result, or if there is none within `timeout`.
+// notices if that is an unsuccessful result, or if there is none within `timeout`. A command
+// that `migrates` VMs may take as long as they make progress.
 [[nodiscard]] Result<Json> call_clusterctl(const UpdateHost& host,
                                            const std::vector<std::string>& arguments,
-                                           Duration timeout = Duration(60'000));
+                                           Duration timeout = Duration(60'000),
+                                           bool migrates = false);
 
 // Locks hosts against other updates and against the commands of clusterd/ctl/setup. A lock ends
 // with this object, or 20 seconds after this process has lost contact with the host.

@@ -14,8 +14,8 @@
 namespace clusterd::ctl::update {
 namespace {
 
-constexpr Duration kLoginPause{1000};  // between polls, because each one logs in to the host
-constexpr Duration kTestTimeout{300'000};         // exceeds the limits of `node test` itself
+constexpr Duration kLoginPause{1000};      // between polls, because each one logs in to the host
+constexpr Duration kTestTimeout{300'000};  // exceeds the limits of `node test` itself
 constexpr const char* kTestFault = "test guest";  // in UpdateRecord::faults
 
 // The update of one node. Each function that returns bool returns whether the update may continue,
@@ -151,7 +151,7 @@ class NodeUpdate {
     // This leaves the operator's drain as it is, whether or not that ends with the next boot.
     if (record_.keep_drained) drain.emplace_back("--until-boot");
     is_drained_by_update_ = !record_.keep_drained;
-    if (!require(call_clusterctl(command_host(host_), drain, options_.timeout))) return false;
+    if (!require(call_clusterctl(command_host(host_), drain, options_.timeout, true))) return false;
     if (!wait_dispensable()) return false;
     // An operator may have undrained the node during that wait.
     const bool has_vms = find_named(status_.at("nodes"), name_)->at("vms") != 0;
@@ -262,8 +262,8 @@ class NodeUpdate {
     const std::string state = field(*vm, "state");
     if (field(*vm, "desired") != "running" || state == "stopped") return ok_status();
     if (state != "running" && state != "migrating") return Error{"its state is " + state};
-    const auto migrated = call_clusterctl(command_host(host_),
-                                          {"vm", "migrate", name, "--to", name_}, options_.timeout);
+    const auto migrated = call_clusterctl(
+        command_host(host_), {"vm", "migrate", name, "--to", name_}, options_.timeout, true);
     return migrated ? ok_status() : migrated.error();
   }
 

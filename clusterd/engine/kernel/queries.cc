@@ -184,6 +184,11 @@ Duration migration_timeout(const ClusterState& state, const VmState& vm) {
                                            : state.config.cluster.migration.timeout;
 }
 
+Duration migration_period(const ClusterState& state, const VmState& vm) {
+  const Duration timeout = migration_timeout(state, vm);
+  return timeout == Duration(0) ? kMigrationPeriod : timeout;
+}
+
 bool has_checks(const HealthPolicy& policy) {
   return policy.guest_agent.has_value() || !policy.probes.empty();
 }

@@ -161,7 +161,9 @@ inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
                                                   Cause cause);
 // Return the VM's own timeout, or else that of the cluster.
 [[nodiscard]] Duration start_timeout(const ClusterState& state, const VmState& vm);
-[[nodiscard]] Duration migration_timeout(const ClusterState& state, const VmState& vm);
+[[nodiscard]] Duration migration_timeout(const ClusterState& state, const VmState& vm);  // 0: none
+// Returns migration_timeout(), or kMigrationPeriod if there is none.
+[[nodiscard]] Duration migration_period(const ClusterState& state, const VmState& vm);
 
 // Returns true for a domain that runs or is paused, except for an incoming migration.
 [[nodiscard]] bool is_active(DomainState state);

@@ -46,6 +46,10 @@ ChangeConfiguration with_supported_defaults(const ClusterState& state, ChangeCon
       cluster->on_daemon_death == OnDaemonDeath::automatic) {
     cluster->on_daemon_death = OnDaemonDeath::alert;
   }
+  if (state.feature_level < kCopyProgressLevel && cluster &&
+      cluster->migration.timeout == Duration(0)) {
+    cluster->migration.timeout = kMigrationPeriod;
+  }
   return change;
 }
 

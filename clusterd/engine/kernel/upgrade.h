@@ -19,7 +19,8 @@ namespace clusterd {
                                                     std::uint32_t needed);
 
 // Returns the change with `on_daemon_death: auto`, the default, replaced by `alert` if the
-// cluster's feature level lacks it. An older daemon could not decode the entry. Likewise clears
+// cluster's feature level lacks it. An older daemon could not decode the entry. Likewise gives
+// migrations a timeout, and clears
 // ChangeConfiguration::existed and VmDeclaration::filled_with.
 [[nodiscard]] ChangeConfiguration with_supported_defaults(const ClusterState& state,
                                                           ChangeConfiguration change);

@@ -183,6 +183,7 @@ class Projection {
       vm.awaiting.clear();
       vm.next_stop = ClusterTime{};
       vm.migration.next = ClusterTime{};
+      vm.migration.abandoned.reset();
     }
   }
 

@@ -175,10 +175,11 @@ struct MigrationSettings {
   MigrationTransport transport = MigrationTransport::tls;
   std::optional<std::uint32_t> bandwidth;  // MiB/s for each migration; nullopt: unlimited
   bool auto_converge = true;  // throttles a guest that dirties memory faster than it is copied
-  Duration timeout{600000};   // the migration is then cancelled
+  Duration timeout{0};        // 0: a migration is cancelled only if it makes no progress
 
   CLUSTERD_KEYS(Key("transport", s.transport), Key("bandwidth", s.bandwidth, as::kLimit),
-                Key("auto_converge", s.auto_converge), Key("timeout", s.timeout, as::kTimeout));
+                Key("auto_converge", s.auto_converge),
+                Key("timeout", s.timeout, as::kTimeout.or_zero()));
   friend bool operator==(const MigrationSettings&, const MigrationSettings&) = default;
 };
 

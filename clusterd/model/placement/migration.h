@@ -1,6 +1,7 @@
 // Live migration (protocol rule R24): state, log entries and requests.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -16,6 +17,12 @@
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
+
+// From this feature level on, a migration needs no timeout.
+inline constexpr std::uint32_t kCopyProgressLevel = 4;
+// The default timeout of lower levels. A migration without a timeout also gets this much time at
+// once, and its source asks for more with ExtendMigration.
+inline constexpr Duration kMigrationPeriod{600000};
 
 // A `vm migrate` command that has not been carried out yet.
 struct MigrationRequest {
@@ -45,21 +52,29 @@ struct MigrationState {
   RoomClaim room{};
   // The distinct targets of the consecutive failures, the least recently tried first.
   std::vector<NodeId> failed_targets{};
+  // The cause of the last attempt, if the guest was too busy for it. It is then not repeated.
+  std::optional<Cause> abandoned{};
 
   CLUSTERD_FIELDS(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room,
-                  s.failed_targets);
+                  s.failed_targets, s.abandoned);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 8 : 9; }
   friend bool operator==(const MigrationState&, const MigrationState&) = default;
 };
 
-// The progress of a memory transfer. The source sends it for display only; it is not a log entry.
+// The progress of a memory transfer. The source sends it to the others for display only; it is not
+// a log entry.
 struct CopyProgress {
   OpId op;
   VmId vm;
   std::uint64_t total = 0;  // bytes
   // bytes; grows if the guest writes to its memory faster than it is copied
   std::uint64_t left = 0;
+  std::uint64_t transferred = 0;  // bytes, in all passes
+  std::uint64_t pass = 0;         // 1 while all memory is copied for the first time
+  std::uint32_t throttle = 0;     // the percentage of the time in which QEMU stops the vCPUs
 
-  CLUSTERD_FIELDS(s.op, s.vm, s.total, s.left);
+  CLUSTERD_FIELDS(s.op, s.vm, s.total, s.left, s.transferred, s.pass, s.throttle);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 4 : 7; }
 };
 
 // Opens a live migration. The source begins the transfer after the target has sent AdmitVm.
@@ -76,6 +91,14 @@ struct MigrateVm {
 
 // Sent by the target of a migration once its libvirt hook will accept the guest.
 struct AdmitVm {
+  OpId op;
+  VmId vm;
+
+  CLUSTERD_FIELDS(s.op, s.vm);
+};
+
+// Sent by the source of a migration that makes progress, before the operation's deadline.
+struct ExtendMigration {
   OpId op;
   VmId vm;
 

@@ -53,10 +53,12 @@ constexpr VmOpKind enum_last(VmOpKind) {
 // The part of an operation that only a migration has.
 struct MigrationOperation {
   NodeBoot target;
-  bool admitted = false;   // the target is ready to receive the guest
-  bool cancelled = false;  // by `vm migrate-cancel`
+  bool admitted = false;                        // the target is ready to receive the guest
+  bool cancelled = false;                       // by `vm migrate-cancel`
+  std::optional<ClusterTime> first_deadline{};  // set if the copy has been extended beyond it
 
-  CLUSTERD_FIELDS(s.target, s.admitted, s.cancelled);
+  CLUSTERD_FIELDS(s.target, s.admitted, s.cancelled, s.first_deadline);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 4; }
   friend bool operator==(const MigrationOperation&, const MigrationOperation&) = default;
 };
 
@@ -172,9 +174,11 @@ struct VmOperationResult {
   std::optional<Notice>
       reason{};  // the daemon's own explanation, which is shown instead of `detail`
   ChangeRecord changed_blocks{};  // of a stop or a migration that is done
+  bool outpaced = false;          // a migration was cancelled because its guest is too busy
 
   CLUSTERD_FIELDS(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.diagnostics, s.start_error,
-                  s.external, s.reason, s.changed_blocks);
+                  s.external, s.reason, s.changed_blocks, s.outpaced);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 11 : 12; }
 };
 
 // The hypervisor has finished an operation. After `unknown` it takes no further action, and the

@@ -246,6 +246,7 @@ inline std::vector<Message> sample_messages() {
       sample_of(NotifyFenced{host}),
       sample_of(MigrateVm{vm, Generation(6), host, host, Cause::migrate_command}),
       sample_of(AdmitVm{op, vm}),
+      sample_of(ExtendMigration{op, vm}),
       sample_of(Ping{host.boot, 12345, {{NodeId(3), {host.boot, 12001}}}}),
       sample_of(ReportWatchdog{{host.boot, true, Duration(5000), Duration(3000), 4, "iTCO_wdt"}}),
       sample_of(WatchdogExpired{host, true}),

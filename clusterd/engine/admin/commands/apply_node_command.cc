@@ -165,6 +165,7 @@ void begin_migrations_again(ClusterState& state, NodeId node) {
     MigrationState& migration = state.vms.at(id).migration;
     migration.failed = 0;
     migration.failed_targets.clear();
+    migration.abandoned.reset();
     migration.next = state.time;
     if (auto& pair = state.vms.at(id).fault_tolerance) {  // it moves only to a secondary
       pair->failures = 0;

@@ -229,6 +229,9 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
     if (body.feature_level < kCensusLevel) {
       state.config.cluster.on_daemon_death = OnDaemonDeath::alert;  // the default of older daemons
     }
+    if (body.feature_level < kCopyProgressLevel) {
+      state.config.cluster.migration.timeout = kMigrationPeriod;
+    }
     record(state, EventKind::cluster_created, entry.sender, std::nullopt,
            notice::cluster_created(state.name));
   }

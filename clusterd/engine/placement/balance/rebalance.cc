@@ -181,6 +181,7 @@ class Balancer {
     }
     auto rules = resolved(state_, vm);
     if (!rules || rules->migration != MigrationPolicy::live) return std::nullopt;
+    if (rules_.unattended && vm.migration.abandoned) return std::nullopt;
     const bool away = vm.migration.home && vm.migration.home != host.node;
     const bool returns = away && rules->failback == Failback::automatic;
     if (rules_.unattended && (returns || vm.migration.cooldown_until > now_)) return std::nullopt;

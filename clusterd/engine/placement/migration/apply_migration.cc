@@ -1,10 +1,12 @@
 #include "clusterd/engine/placement/migration/apply_migration.h"
 
+#include <algorithm>
 #include <tuple>
 #include <utility>
 
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
@@ -103,6 +105,9 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
       state.time + backoff(timers.destroy_timeout, timers.restart_backoff_max, ++migration.failed);
   migration.requested.reset();
   const bool cancelled = vm.operation->migration->cancelled || !should_run(vm);
+  if (body.outpaced && !cancelled && state.feature_level >= kCopyProgressLevel) {
+    migration.abandoned = vm.operation->cause;
+  }
   const TaskOutcome outcome = cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
   record_migration(
       state, body.op, outcome, source.node, body.vm,
@@ -265,7 +270,7 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   ignore_departures_from(state, body.vm, vm, body.to.node);
   vm.operation = new_operation(
       entry, VmOpKind::migrate, body.from, body.cause,
-      vm_storage().timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
+      vm_storage().timeout(state, vm) + migration_period(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
   follow_handover(state, vm);
   open_task(state, TaskKind::migration, vm.name, body.vm);
@@ -293,6 +298,26 @@ std::optional<Notice> on(ApplyContext& entry, const AdmitVm& body) {
     return notice::sender_not_migration_target(found->second.name);
   }
   operation->migration->admitted = true;
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const ExtendMigration& body) {
+  ClusterState& state = entry.state;
+  if (auto rejection = upgrade_blocker(state, kCopyProgressLevel)) return rejection;
+  const auto found = state.vms.find(body.vm);
+  if (found == state.vms.end()) return notice::unknown_vm(body.vm.str());
+  auto& operation = found->second.operation;
+  if (!operation || operation->id != body.op || operation->kind != VmOpKind::migrate ||
+      sending_member(entry) != operation->executor) {
+    return notice::operation_not_open();
+  }
+  auto& first = operation->migration->first_deadline;
+  first = first.value_or(operation->deadline);
+  operation->deadline = std::max(operation->deadline, state.time + kMigrationPeriod);
+  Task* task = find_open_task(state, {body.op});
+  if (task != nullptr && task->deadline && !operation->migration->cancelled) {
+    task->deadline = operation->deadline + kTaskCancelLimit;
+  }
   return std::nullopt;
 }
 

@@ -14,6 +14,7 @@ namespace clusterd {
 
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const AdmitVm& body);
+[[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const ExtendMigration& body);
 
 // Returns true if `result` refers to an open migration, or to the removal of the paused copy that a
 // failed migration has left on its target (VmState::stale_target).

@@ -26,6 +26,7 @@ ControlReply drain_reply(bool done, Notice what) {
 // have failed, and the back-off before the retries rides out a short job of another program.
 std::optional<Notice> lasting_failure(const ClusterState& state, const VmState& vm) {
   const MigrationState& migration = vm.migration;
+  if (migration.abandoned) return notice::migration_abandoned(migration.problem);
   const std::vector<NodeId>& targets = migration.failed_targets;
   if (targets.empty() || migration.failed < targets.size() + 2) return std::nullopt;
   std::set<std::string> names;
@@ -171,7 +172,8 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm)) &&
         !awaits_secondary(state, relocation, now)) {
       // A stale copy on the target is removed without an operator, so the drain keeps waiting.
-      blocked = blocked || std::ranges::any_of(none->excluded, [](const Exclusion& one) {
+      blocked = blocked || state.vms.at(relocation.vm).migration.abandoned ||
+                std::ranges::any_of(none->excluded, [](const Exclusion& one) {
                   return one.kind != ExclusionKind::migration;
                 });
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));

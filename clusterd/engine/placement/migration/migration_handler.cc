@@ -54,17 +54,11 @@ void cancel_copy(StepContext& context, const OpId& op, LocalVmOperation& local,
   context.wake_at(local.cancel_at);
 }
 
-void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& local) {
-  std::optional<Notice> reason =
-      local.cancel_reason ? local.cancel_reason : copy_blocker(context, vm);
-  if (!reason && context.now() >= local.cancel_at) {
-    reason = notice::migration_abort_timed_out(migration_timeout(context.state(), vm));
-  }
-  if (reason) {
-    cancel_copy(context, vm.operation->id, local, *reason);
-  } else {
-    context.wake_at(local.cancel_at);
-  }
+// Keeps the VM from counting as stuck, and its task from expiring.
+void extend_deadline(StepContext& context, const VmId& id, const VmOperation& operation) {
+  const Duration wait = (operation.deadline - context.cluster_now()) - kMigrationPeriod / 2;
+  if (wait > Duration(0)) return context.wake_at(context.now() + wait);
+  context.propose(ExtendMigration{operation.id, id});
 }
 
 // Only its daemon can disconnect a primary, and only in a committed view (F2). Until then, the
@@ -106,6 +100,8 @@ MigrationHandler::MigrationHandler(VmExecutor& executor, const DomainCache& doma
 }
 
 void MigrationHandler::on(StepContext& context, const CopyProgress& event) {
+  const auto watch = watches_.find(event.op);
+  if (watch != watches_.end()) watch->second.on(context.now(), event);
   if (context.synced() && executor_.has_begun(event.op)) context.multicast(event);
 }
 
@@ -133,13 +129,24 @@ void MigrationHandler::cancel_without_quorum(StepContext& context) {
   }
 }
 
+// The result of a migration invalidates the cached domain, and a query waits for the process.
+void MigrationHandler::follow_exits() {
+  for (const auto& [op, local] : executor_.operations()) {
+    const bool has_left = local.kind == VmOpKind::migrate && local.result.outcome == Outcome::done;
+    if (has_left) exiting_.insert(local.vm);
+  }
+  std::erase_if(exiting_, [&](const VmId& vm) {
+    return domains_.find(vm) != nullptr || !domains_.is_querying(vm);
+  });
+}
+
 void MigrationHandler::dispatch(StepContext& context, const VmId& id, const VmState& vm,
                                 const VmOperation& operation) {
   if (!takes_part(operation, context.self_boot())) return;
   const bool begun = executor_.has_begun(operation.id);
   if (operation.kind == VmOpKind::migrate && operation.executor == context.self_boot()) {
     if (begun) {
-      supervise_copy(context, vm, executor_.at(operation.id));
+      supervise_copy(context, vm);
     } else if (context.may_begin(operation.id) && !view_blocker(context.state())) {
       begin_copy(context, id, vm);
     }
@@ -177,8 +184,10 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   if (!blocker && context.begin_once(operation.id) && this_daemon) {
     MigrationSettings settings = state.config.cluster.migration;
     settings.timeout = migration_timeout(state, vm);
-    local.cancel_at = context.now() + settings.timeout;
-    context.wake_at(local.cancel_at);
+    std::erase_if(watches_, [&](const auto& old) { return !executor_.has_begun(old.first); });
+    const CopyWatch watch(context.now(), settings, start_timeout(state, vm));
+    watches_[operation.id] = watch;
+    context.wake_at(watch.deadline());
     context.emit(DispatchMigration{operation.id, id, target, migration_address(state, target),
                                    settings, tracks_changes(state, id), is_replicable(vm)});
     return;
@@ -188,10 +197,41 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   VmExecutor::revoke_and_query(context, operation.id, local);
 }
 
+void MigrationHandler::supervise_copy(StepContext& context, const VmState& vm) {
+  const VmOperation& operation = *vm.operation;
+  LocalVmOperation& local = executor_.at(operation.id);
+  std::optional<Notice> reason =
+      local.cancel_reason ? local.cancel_reason : copy_blocker(context, vm);
+  const auto found = watches_.find(operation.id);
+  const CopyWatch* watch = found == watches_.end() ? nullptr : &found->second;
+  if (!reason && watch != nullptr) {
+    if (const auto failure = watch->failure(context.now())) {
+      reason = failure->reason;
+      local.outpaced = failure->outpaced;
+    } else {
+      context.wake_at(watch->deadline());
+    }
+  }
+  if (reason) cancel_copy(context, operation.id, local, *reason);
+  if (watch == nullptr || watch->has_timeout() || local.phase != LocalPhase::executing) return;
+  if (!reason) {
+    if (context.state().feature_level >= kCopyProgressLevel) {
+      extend_deadline(context, local.vm, operation);
+    }
+  } else if (context.cluster_now() > operation.deadline) {
+    // Without a timeout, the hypervisor waits for libvirt's reply indefinitely.
+    executor_.on(context,
+                 VmOperationEnded{operation.id, local.vm, Outcome::unknown, DomainState::absent,
+                                  "libvirt did not abort the migration in time"});
+    context.wake_at(context.now());
+  }
+}
+
 void MigrationHandler::admit(StepContext& context, const VmId& id, const VmOperation& operation) {
   if (operation.migration->admitted || view_blocker(context.state())) return;
   // A ResumeGuest from the VM's earlier run on this node must not reach the incoming copy.
   if (health_.is_resuming(id)) return;
+  if (exiting_.contains(id)) return;  // libvirt still has the domain of that run
   const VmState& vm = context.state().vms.at(id);
   if (!vm_storage().progress(context.state(), vm, context.self().node).is_ready()) return;
   if (!executor_.has_begun(operation.id)) {

@@ -5,8 +5,10 @@
 
 #include <map>
 #include <optional>
+#include <set>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/engine/placement/migration/copy_watch.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 
 namespace clusterd {
@@ -18,8 +20,7 @@ class MigrationHandler final : public VmOperationHandler {
   MigrationHandler(const MigrationHandler&) = delete;
   MigrationHandler& operator=(const MigrationHandler&) = delete;
 
-  // Forwards the progress that the local libvirt reports to the group. It is not a log entry,
-  // because no decision depends on it.
+  // Watches the progress that the local libvirt reports, and forwards it to the group for display.
   void on(StepContext& context, const CopyProgress& event);
   // Stores progress from the group. Returns false unless `sender` is executing that migration.
   [[nodiscard]] bool on(StepContext& context, NodeId sender, const CopyProgress& progress);
@@ -27,7 +28,12 @@ class MigrationHandler final : public VmOperationHandler {
   // the guests keep running here.
   void cancel_without_quorum(StepContext& context);
 
+  // Brings exiting() up to date. Call it before the executor forgets the closed operations.
+  void follow_exits();
+
   [[nodiscard]] const std::map<VmId, CopyProgress>& progress() const { return progress_; }
+  // Returns the VMs that have migrated away, and whose QEMU may still have their disks open here.
+  [[nodiscard]] const std::set<VmId>& exiting() const { return exiting_; }
 
   void dispatch(StepContext& context, const VmId& id, const VmState& vm,
                 const VmOperation& operation) override;
@@ -35,16 +41,19 @@ class MigrationHandler final : public VmOperationHandler {
                                                   DomainState found) const override;
   bool retry(StepContext& context, const OpId& op, const LocalVmOperation& local) override;
 
-  CLUSTERD_FIELDS(s.progress_);
+  CLUSTERD_FIELDS(s.progress_, s.watches_, s.exiting_);
 
  private:
   void begin_copy(StepContext& context, const VmId& id, const VmState& vm);
+  void supervise_copy(StepContext& context, const VmState& vm);
   void admit(StepContext& context, const VmId& id, const VmOperation& operation);
 
   VmExecutor& executor_;
   const DomainCache& domains_;
   const HealthMonitor& health_;
   std::map<VmId, CopyProgress> progress_;
+  std::map<OpId, CopyWatch> watches_;  // of the copies that this daemon has begun
+  std::set<VmId> exiting_;
 };
 
 }  // namespace clusterd

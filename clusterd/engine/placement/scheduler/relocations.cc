@@ -17,6 +17,7 @@
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/migration.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -266,6 +267,14 @@ std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId
   return notice::relocation_guest_shutting_down();
 }
 
+// A guest that was too busy to migrate is not throttled again, except once to escape a fault.
+std::optional<Notice> abandoned_blocker(const VmState& vm, const Relocation& relocation) {
+  const std::optional<Cause>& abandoned = vm.migration.abandoned;
+  if (!abandoned || !relocation.live) return std::nullopt;
+  if (relocation.cause == Cause::evacuation && abandoned != Cause::evacuation) return std::nullopt;
+  return notice::migration_abandoned(vm.migration.problem);
+}
+
 // ---- the plan ----------------------------------------------------------------------------------
 
 // Smaller keys relocate first.
@@ -301,7 +310,9 @@ class RelocationPlanner {
                 return relocation_key(a) < relocation_key(b);
               });
     for (const RelocationRequest& one : requests_) {
-      if (!relocation_blocker(state_, one.relocation.vm, one)) leaving_.insert(one.relocation.vm);
+      const VmId& id = one.relocation.vm;
+      if (abandoned_blocker(state_.vms.at(id), one.relocation)) continue;
+      if (!relocation_blocker(state_, id, one)) leaving_.insert(id);
     }
     PlacementInput input(state_, now_);
     for (const Placement& start : starts_) {
@@ -389,6 +400,7 @@ class RelocationPlanner {
 
   void decide(PlacementInput& input, RelocationRequest& one) {
     auto blocker = relocation_blocker(state_, one.relocation.vm, one);
+    if (!blocker) blocker = abandoned_blocker(state_.vms.at(one.relocation.vm), one.relocation);
     if (!blocker) blocker = failing_group_member(input, one.relocation);
     if (blocker) {
       one.relocation.result = NoCandidate{std::move(blocker), {}};

@@ -73,6 +73,7 @@ bool RoomModel::is_progressing(const VmOperation& operation) const {
 bool RoomModel::is_movable(const VmId& id, const VmState& vm) const {
   const ClusterState& state = input_.state;
   if (!should_run(vm) || vm.restart_requested || vm.hold || is_replicable(vm)) return false;
+  if (vm.migration.abandoned) return false;
   if (vm.stale_target && !is_progressing(*vm.stale_target)) return false;
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return false;

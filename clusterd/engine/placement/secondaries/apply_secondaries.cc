@@ -59,7 +59,7 @@ std::optional<TaskObservation> observe_protection(const ClusterState& state, con
   }
   return TaskObservation{{TaskActivity::running, "copying", secondary->host.node,
                           secondary->measured.copied, secondary->measured.total},
-                         migration_timeout(state, vm)};
+                         migration_period(state, vm)};
 }
 
 std::optional<Notice> cancel_protection(ClusterState& state, const Task& task, CancelCause cause) {

@@ -25,6 +25,7 @@ void delay_evacuations(ClusterState& state, NodeId node) {
   for (const VmId& id : vms) {
     const bool replaces = leaves(id);
     MigrationState& migration = state.vms.at(id).migration;
+    if (replaces) migration.abandoned.reset();  // a new fault justifies another attempt
     if (migration.failed == 0 && (replaces || migration.next < state.time + kDelay)) {
       migration.next = state.time + kDelay;
     }

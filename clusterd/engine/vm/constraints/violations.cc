@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/notices/migration.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -156,6 +157,9 @@ std::optional<MigrationBlocker> live_migration_blocker(const ClusterState& state
   }
   if (vm.operation || vm.stale_target || vm.restart_requested || is_migrating_out(vm)) {
     return MigrationBlocker{notice::migration_vm_busy()};
+  }
+  if (vm.migration.abandoned) {
+    return MigrationBlocker{notice::migration_abandoned(vm.migration.problem), true};
   }
   if (auto pinned = overlay_blocker(state, id)) return MigrationBlocker{std::move(*pinned)};
   const auto& [host, observed] = *vm.holders.begin();

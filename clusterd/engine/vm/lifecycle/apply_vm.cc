@@ -172,6 +172,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   // Pending restart and migration requests referred to the VM's previous run.
   vm.restart_requested = false;
   vm.migration.requested.reset();
+  vm.migration.abandoned.reset();
   // A retry may repeat every few seconds for hours, and would displace the rest of the history.
   if (!is_retry(state, vm, body.on.node, state.time)) {
     HistoryEvent& event = record(state, EventKind::vm_starting, body.on.node, body.vm,

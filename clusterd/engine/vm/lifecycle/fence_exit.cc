@@ -164,6 +164,12 @@ bool awaits_first_migration(const ClusterState& state, const VmId& id, NodeId no
          });
 }
 
+// A long migration must not prolong the outage of the VMs that have lost their storage.
+ClusterTime unextended_deadline(const VmOperation& operation) {
+  if (operation.kind != VmOpKind::migrate) return operation.deadline;
+  return operation.migration->first_deadline.value_or(operation.deadline);
+}
+
 // Waits for the guests that are leaving, or whose slot the migrations of other nodes may occupy.
 std::optional<Notice> evacuation_blocker(const ClusterState& state, NodeId id,
                                          const StorageLoss& loss, ClusterTime now) {
@@ -176,9 +182,9 @@ std::optional<Notice> evacuation_blocker(const ClusterState& state, NodeId id,
     const auto& open = vm.operation;
     const bool leaves = open && (is_migration(open->kind) || open->kind == VmOpKind::stop);
     const bool is_queued = !open && has_migrations &&
-                           now < loss.due + migration_timeout(state, vm) &&
+                           now < loss.due + migration_period(state, vm) &&
                            awaits_first_migration(state, vm_id, id, now);
-    if (is_queued || (leaves && now <= open->deadline)) {
+    if (is_queued || (leaves && now <= unextended_deadline(*open))) {
       return notice::storage_loss_evacuating(vm.name);
     }
   }

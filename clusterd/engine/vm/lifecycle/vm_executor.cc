@@ -74,6 +74,7 @@ void VmExecutor::on(StepContext& context, const VmOperationEnded& event) {
   local.result.changed_blocks = event.changed_blocks;
   local.final_devices = event.devices;
   local.result.reason = local.cancel_reason;
+  local.result.outpaced = local.outpaced;
   if (local.kind == VmOpKind::migrate) local.result.cause = domains_.stop_cause(event.vm);
   if (event.outcome == Outcome::unknown) {
     local.phase = LocalPhase::unresolved;
@@ -135,6 +136,7 @@ void VmExecutor::resolve(StepContext& context, const OpId& op, LocalVmOperation&
   local.final_devices = found->state == DomainState::absent ? found->devices : std::nullopt;
   result.detail = local.result.detail;
   result.reason = local.result.reason;
+  result.outpaced = local.outpaced;
   if (result.detail.empty() && !result.reason) result.reason = notice::operation_begun_earlier();
   if (local.kind == VmOpKind::migrate) result.cause = domains_.stop_cause(local.vm);
   local.result = std::move(result);

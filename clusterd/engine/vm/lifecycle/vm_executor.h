@@ -41,9 +41,10 @@ struct LocalVmOperation {
   std::optional<Notice> cancel_reason;  // set by the handler; becomes the reason of the result
   std::optional<ObservedDevices> final_devices;  // set if the result is that the domain is absent
   bool awaits_guest = false;  // a stop that may be waiting for the guest to shut down
+  bool outpaced = false;      // set with `cancel_reason`; see VmOperationResult
 
   CLUSTERD_FIELDS(s.vm, s.kind, s.phase, s.result, s.query, s.next_query, s.query_delay,
-                  s.cancel_at, s.cancel_reason, s.final_devices, s.awaits_guest);
+                  s.cancel_at, s.cancel_reason, s.final_devices, s.awaits_guest, s.outpaced);
 };
 
 class VmOperationHandler {

@@ -130,12 +130,14 @@ void report_copy(StepContext& context, const std::string& name, const Mirror& mi
 }
 
 void operate_copy(StepContext& context, const std::string& name, const Mirror& mirror,
-                  LocalMirror& local) {
+                  LocalMirror& local, bool is_open) {
   if (!mirror.verification && local.seen.facts.link != MirrorLink::verifying) {
     local.seen.verification.reset();
   }
   if (!local.running) {
     const auto needed = next_actions(context.state(), mirror, local.watch.setup, local.seen);
+    // The attempts continue, because libvirt may be slower than QEMU, but their failure is normal.
+    if (is_open) local.attempts[MirrorAction::demote].error.reset();
     select_failure(local, needed);
     if (is_committed(context, mirror.revision) && !context.stopping() &&
         !awaits_attachment_record(context, mirror, local.seen.facts)) {
@@ -172,7 +174,7 @@ void MirrorManager::on(StepContext& context, const MirrorObserved& event) {
   if (action == MirrorAction::remove) mirrors_.erase(event.mirror);
 }
 
-void MirrorManager::reconcile(StepContext& context) {
+void MirrorManager::reconcile(StepContext& context, const std::set<VmId>& exiting) {
   const ClusterState& state = context.state();
   if ((state.mirrors.empty() && mirrors_.empty()) || !context.synced()) return;
   const NodeId self = context.self().node;
@@ -184,7 +186,8 @@ void MirrorManager::reconcile(StepContext& context) {
     const Mirror* mirror = find_mirror(state, name);
     if (mirror != nullptr && mirror->copies.contains(self)) {
       watch(context, name, *mirror, local);
-      if (local.observed) operate_copy(context, name, *mirror, local);
+      const bool is_open = mirror->vm && exiting.contains(*mirror->vm);
+      if (local.observed) operate_copy(context, name, *mirror, local, is_open);
     } else if (!local.running && is_committed(context, OpId{})) {
       // A program may still use an undeclared mirror, and its I/O would be held without this node.
       const MirrorFacts& facts = local.seen.facts;

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -36,7 +37,8 @@ struct LocalMirror {
 class MirrorManager {
  public:
   void on(StepContext& context, const MirrorObserved& event);
-  void reconcile(StepContext& context);
+  // A mirror of a VM in `exiting` may fail to be demoted, because QEMU still has it open.
+  void reconcile(StepContext& context, const std::set<VmId>& exiting = {});
 
   // Returns whether DRBD holds the I/O of one of the VM's disks on this node. Unlike
   // has_held_writes(), it works without quorum.

@@ -35,7 +35,7 @@ ResourceState state_after(const LocalResource& local, ResourceAction action, Age
 // One round of reconciliation.
 class ResourceManager::Round {
  public:
-  Round(ResourceManager& manager, StepContext& context)
+  Round(ResourceManager& manager, StepContext& context, const std::set<VmId>& exiting)
       : manager_(manager),
         context_(context),
         state_(context.state()),
@@ -43,6 +43,12 @@ class ResourceManager::Round {
         demand_(resource_demand(state_, self_)) {
     for (const auto& [name, local] : manager.resources_) monitors_ += is_monitor(local.running);
     for (const ReplicaIndex::Vm& vm : context.index().busy) note_operation(*vm.state);
+    for (const VmId& id : exiting) {
+      const auto vm = state_.vms.find(id);
+      if (vm == state_.vms.end()) continue;
+      const auto& resources = vm->second.definition.resources;
+      still_open_.insert(resources.begin(), resources.end());
+    }
   }
 
   void handle(const std::string& name, const OcfResource& declaration, LocalResource& local) {
@@ -111,7 +117,7 @@ class ResourceManager::Round {
       return false;
     }
     // Until the inventory is complete, the replica may lack a VM that runs here.
-    if (!may_change() || !member_of(state_, self_)->inventory_done) {
+    if (!may_change() || !member_of(state_, self_)->inventory_done || still_open_.contains(name)) {
       keep_awake();
       return false;
     }
@@ -143,6 +149,7 @@ class ResourceManager::Round {
   const ResourceDemand demand_;
   std::set<std::string> claimed_;
   std::set<std::string> startable_;
+  std::set<std::string> still_open_;
   std::size_t monitors_ = 0;
 };
 
@@ -169,7 +176,7 @@ void ResourceManager::on(StepContext& context, const ResourceAgentEnded& event) 
   }
 }
 
-void ResourceManager::reconcile(StepContext& context) {
+void ResourceManager::reconcile(StepContext& context, const std::set<VmId>& exiting) {
   const ClusterState& state = context.state();
   const auto& declared = state.config.resources;
   if ((declared.empty() && resources_.empty()) || !context.synced()) return;
@@ -180,7 +187,7 @@ void ResourceManager::reconcile(StepContext& context) {
     std::erase_if(resources_, [&](const auto& entry) {
       return !entry.second.running && !declared.contains(entry.first);
     });
-    Round round(*this, context);
+    Round round(*this, context, exiting);
     for (const auto& [name, declaration] : declared)
       round.handle(name, declaration, resources_[name]);
   }

@@ -7,6 +7,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "clusterd/base/fields.h"
@@ -35,7 +36,8 @@ struct LocalResource {
 class ResourceManager {
  public:
   void on(StepContext& context, const ResourceAgentEnded& event);
-  void reconcile(StepContext& context);
+  // Does not stop the resources of the VMs in `exiting`, whose QEMU still uses them.
+  void reconcile(StepContext& context, const std::set<VmId>& exiting = {});
 
   // Returns whether the last round found a resource that is being stopped or is about to be.
   [[nodiscard]] bool is_releasing() const { return releasing_; }
