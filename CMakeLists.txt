@@ -128,7 +128,11 @@ clusterd_layer(agent_load resource-agents/load DEPENDS ${edge} agent_libvirt
 clusterd_layer(agent_readiness resource-agents/readiness
   DEPENDS ${edge} domain os agent_libvirt agent_disks
   LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
-clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os LIBS Threads::Threads)
+clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os os_helper LIBS Threads::Threads)
+# helper::sibling_library() finds these beside the programs.
+foreach(helper describe-redfish fencing_snmp.py)
+  configure_file(fencing/helpers/${helper} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/${helper} COPYONLY)
+endforeach()
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} os
   LIBS Threads::Threads)
 # This layer includes two headers of fencing/watchdog, but links nothing from that folder.

@@ -41,6 +41,8 @@ foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clust
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT ${component})
 endforeach()
 install(TARGETS clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
+install(PROGRAMS fencing/helpers/describe-redfish DESTINATION lib/clusterd)
+install(FILES fencing/helpers/fencing_snmp.py DESTINATION lib/clusterd)
 if(TARGET canary)
   install(FILES ${canary_image} DESTINATION lib/clusterd)
 endif()

@@ -119,6 +119,9 @@ static void describe(JsonObject& out, const NodeReport::Device& device) {
   out("checking", device.checking, "Its first query since the node booted has not ended yet.");
   out("fence_failed", device.fence_failed,
       "The last fence with this device did not power the node off.");
+  out("proven", device.proven,
+      "A fence, or the BMC itself, has shown that the device can switch this node.");
+  out("problem", device.problem, "Why the device does not count although it may respond.");
   out("duration_ms", device.duration, "The duration of the last status query, or 0.");
   out("unreachable_from", device.unreachable_from,
       "Nodes that cannot reach the device, although others can.");

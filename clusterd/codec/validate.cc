@@ -263,6 +263,11 @@ class Validator {
     node(c.target);
     text(c.detail, limits::kDetail);
     at_most(std::max(c.statuses.size(), c.level.size()), kMaxLevelDevices, "level");
+    at_most(std::max(c.checks.devices.size(), c.switched.size()), kMaxLevelDevices, "devices");
+  }
+  void rules(const DeviceIdentity& i) {
+    text(i.other_node, limits::kName);
+    text(i.system, kSystemUriLimit);
   }
   void rules(const Ping& p) { at_most(p.received.size(), limits::kNodes, "nodes"); }
   void rules(const WatchdogStatus& w) {

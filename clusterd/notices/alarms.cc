@@ -97,6 +97,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_device_untrusted", critical, "FenceDeviceBroken",
      "Correct the declaration of {device} in your files, and apply them",
      "clusterctl apply -f FILE"},
+    {"alarm_device_unusable", critical, "FenceDeviceBroken", "After the correction, test it",
+     "clusterctl fence-test {node}"},
     {"alarm_device_reports_off", critical, "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_not_responding", critical, "FenceDeviceBroken", "Test the fence devices",

@@ -69,7 +69,8 @@ CLUSTERD_NOTICE(drill_device_swapped, (device, node, other),
                 "{device} is declared for {node}, but has the system UUID of {other}, and would "
                 "power that host off. Correct its address");
 CLUSTERD_NOTICE(drill_device_unidentified, (cause), "the device cannot be identified: {cause}");
-CLUSTERD_NOTICE(drill_guid_unmatched, (guid), "its GUID {guid} is not that of exactly one node");
+CLUSTERD_NOTICE(drill_guid_of_no_node, (), "it has no GUID that belongs to exactly one node");
+CLUSTERD_NOTICE(drill_device_no_bmc, (agent), "{agent} uses neither IPMI nor Redfish");
 CLUSTERD_NOTICE(drill_created, (node, storage, networks),
                 "it runs on {node}, with a disk in {storage}{networks:? and the networks %}");
 CLUSTERD_NOTICE(drill_node_ready, (), "it has the disk and the networks of the canary");

@@ -94,15 +94,13 @@ CLUSTERD_NOTICE(fence_off_awaits_other_node, (other),
                 "confirmed dead first");
 
 // Why a device that responds does not count.
-CLUSTERD_NOTICE(device_of_other_host, (device, node, other),
-                "{device} is the BMC of {other}, and is not used to fence {node}; correct its "
-                "address");
+CLUSTERD_NOTICE(device_of_other_host, (device, other),
+                "{device} is the BMC of {other}, and is not used; correct its address");
 CLUSTERD_NOTICE(device_has_several_systems, (device, node),
                 "{device} controls several Redfish systems, and is not used because none is known "
                 "to be {node}; set its option systems_uri");
-CLUSTERD_NOTICE(device_account_read_only, (device, node),
-                "the account of {device} may not switch the power of {node}; give it the role "
-                "Operator");
+CLUSTERD_NOTICE(device_account_read_only, (device),
+                "the account of {device} may not switch the power; give it the role Operator");
 CLUSTERD_NOTICE(alarm_device_unusable, (device, node, reason),
                 "Fence device {device} cannot fence {node}: {reason}");
 

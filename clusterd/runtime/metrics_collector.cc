@@ -142,8 +142,8 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
     // The status of fence devices is current only for a member.
     if (node.state == NodeStatus::unknown || member_of(state, node.id) == nullptr) continue;
     for (const NodeReport::Device& device : node.fence_devices) {
-      snapshot.devices.push_back(
-          {node.name, device.name, device.verified && !device.fence_failed, device.duration});
+      const bool is_ready = device.verified && !device.fence_failed && !device.problem;
+      snapshot.devices.push_back({node.name, device.name, is_ready, device.duration});
     }
   }
   snapshot.last_drill = report.drill.last;

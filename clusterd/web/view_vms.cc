@@ -191,7 +191,8 @@ Json fence_device_view(Json device, bool current) {
   const std::string unreachable =
       joined(device.at("unreachable_from").get<std::vector<std::string>>());
   const bool works = device.at("power") == "on" && device.at("verified") && unreachable.empty();
-  const bool failed = device.value("fence_failed", false);
+  const bool failed =
+      device.value("fence_failed", false) || !device.value("problem", Json()).is_null();
   const bool checking = device.value("checking", false);
   device["tone"] = css_class(failed     ? Tone::bad
                              : !current ? Tone::off

@@ -2,14 +2,15 @@
 
 #include <utility>
 
+#include "fencing/agent/agent_command.h"
+
 namespace clusterd::agent {
 
 Result<AgentProcess> AgentProcess::spawn(const AgentCall& call, const std::string& search_path) {
-  // Most agents are Python programs, whose deprecation warnings are of no use to an operator.
-  auto spawned = ChildProcess::spawn(
-      {{call.program},
-       {"PATH=" + search_path, "LC_ALL=C", "HOME=/root", "PYTHONWARNINGS=ignore"},
-       call.input.view()});
+  auto command = agent_command(call, search_path);
+  if (!command) return command.error();
+  SpawnRequest request = std::move(command).value();
+  auto spawned = spawn_and_wipe(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   return AgentProcess(std::move(std::get<ChildProcess>(spawned)));
 }

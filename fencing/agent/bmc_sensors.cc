@@ -2,7 +2,6 @@
 
 #include <fmt/core.h>
 #include <signal.h>
-#include <string.h>
 
 #include <algorithm>
 #include <utility>
@@ -11,6 +10,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/model/config/fence_option.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/os/child_process.h"
 #include "fencing/agent/agent_call.h"
 #include "fencing/agent/redact.h"
@@ -18,18 +18,13 @@
 namespace clusterd::agent {
 namespace {
 
-// The names under which fence_ipmilan is installed, and whether `lanplus` is their default.
-const std::map<std::string, bool> kIpmiAgents{{"fence_idrac", false},     {"fence_ilo3", true},
-                                              {"fence_ilo4", true},       {"fence_ilo5", true},
-                                              {"fence_imm", false},       {"fence_ipmilan", false},
-                                              {"fence_ipmilanplus", true}};
+// The names of fence_ipmilan under which `lanplus` is its default.
+constexpr std::string_view kLanplusAgents[] = {"fence_ilo3", "fence_ilo4", "fence_ilo5",
+                                               "fence_ipmilanplus"};
 
 // The sensor types are temperature, fan, power supply, power unit and cooling device.
 constexpr std::string_view kSensorQueries =
     "sdr type 0x01\nsdr type 0x04\nsdr type 0x08\nsdr type 0x09\nsdr type 0x0a\n";
-
-// Get System GUID (IPMI 2.0, section 22.14). `mc guid` would guess the order of the bytes.
-constexpr std::string_view kGuidQuery = "raw 0x06 0x37\n";
 
 // ipmitool shows "ok" for every readable discrete sensor, followed by the names of its asserted
 // states (IPMI 2.0, tables 42-2 and 42-3). The name of a fault begins with one of these.
@@ -74,7 +69,7 @@ std::optional<std::string> sensor_fault(const std::string& status, const std::st
 
 // Makes `request` log in as fence_ipmilan would with the input of `call`. Unlike the agent, it
 // passes the password in the environment, which other users cannot read.
-Status add_ipmi_login(SpawnRequest& request, const AgentCall& call, bool lanplus) {
+Status add_ipmi_login(SpawnRequest& request, const AgentCall& call, const std::string& agent) {
   static const std::map<std::string, std::string> kAliases{
       {"ipaddr", "ip"}, {"login", "username"}, {"passwd", "password"}, {"port", "plug"}};
   static const std::map<std::string, std::string> kFlags{
@@ -93,6 +88,7 @@ Status add_ipmi_login(SpawnRequest& request, const AgentCall& call, bool lanplus
   }
   if (options.contains("plug")) options.emplace("ip", options.at("plug"));
   if (!options.contains("ip")) return Error{"the fence device has no option ip"};
+  bool lanplus = std::ranges::count(kLanplusAgents, agent) != 0;
   if (options.contains("lanplus")) {
     const std::string value = lower_ascii(options.at("lanplus"));
     lanplus = value == "1" || value == "yes" || value == "on" || value == "true";
@@ -107,32 +103,32 @@ Status add_ipmi_login(SpawnRequest& request, const AgentCall& call, bool lanplus
   return ok_status();
 }
 
-// Runs the lines of `commands` in one session, and returns their output if `is_usable` accepts it.
-// Otherwise, the error is `unusable` with the end of the output.
-Result<std::string> run_ipmitool(const std::optional<FenceDevice>& device,
-                                 const std::string& search_path, Duration timeout,
-                                 std::string_view commands, bool (*is_usable)(std::string_view),
-                                 const char* unusable) {
+SpawnRequest ipmitool_request(const std::string& search_path, std::string_view input) {
+  return {{"/usr/bin/ipmitool"}, {"PATH=" + search_path, "LC_ALL=C"}, input};
+}
+
+// Runs the queries in one session. The error includes the end of the output.
+Result<std::string> query_sensors(const std::optional<FenceDevice>& device,
+                                  const std::string& search_path, Duration timeout) {
   static constexpr std::size_t kMaxOutput = 256 * 1024;
   static constexpr std::size_t kMaxQuoted = 200;
   static constexpr Duration kLogoutTimeout{3000};
-  SpawnRequest request{{"/usr/bin/ipmitool"}, {"PATH=" + search_path, "LC_ALL=C"}, commands};
+  SpawnRequest request = ipmitool_request(search_path, kSensorQueries);
   std::vector<WipedText> secrets;
   if (device) {
-    const auto agent = kIpmiAgents.find(device->agent);
-    if (agent == kIpmiAgents.end()) return Error{device->agent + " is not an IPMI agent"};
+    if (bmc_protocol(device->agent) != BmcProtocol::ipmi) {
+      return Error{device->agent + " is not an IPMI agent"};
+    }
     auto call = prepare_call(*device, "status", "localhost", search_path);
     if (!call) return call.error();
-    const Status added = add_ipmi_login(request, call.value(), agent->second);
+    const Status added = add_ipmi_login(request, call.value(), device->agent);
     if (!added) return added.error();
     secrets = std::move(call).value().secrets;
   } else {
     request.command.insert(request.command.end(), {"-I", "open"});
   }
   request.command.insert(request.command.end(), {"exec", "/dev/stdin"});
-  auto spawned = ChildProcess::spawn(request);
-  for (std::string& variable : request.environment)
-    explicit_bzero(variable.data(), variable.size());
+  auto spawned = spawn_and_wipe(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   ChildProcess& process = std::get<ChildProcess>(spawned);
   std::string output;
@@ -144,22 +140,13 @@ Result<std::string> run_ipmitool(const std::optional<FenceDevice>& device,
     return Error{fmt::format("ipmitool took longer than {} and was {}", format_duration(timeout),
                              exited ? "interrupted" : "killed")};
   }
-  if (ended->succeeded() && is_usable(output)) return output;
+  if (ended->succeeded() && !parse_sensors(output).empty()) return output;
   OutputTail tail;
   tail.append(output);
-  std::string problem = ended->succeeded() ? unusable : "ipmitool failed";
+  std::string problem =
+      ended->succeeded() ? "ipmitool found no readable sensor" : "ipmitool failed";
   const std::string quoted = last_lines(tail.shown(secrets), kMaxQuoted);
   return Error{quoted.empty() ? problem : problem + ": " + quoted};
-}
-
-// ipmitool may print warnings around the line with the 16 bytes.
-std::optional<Uuid> parse_guid(std::string_view output) {
-  for (const std::string_view line : separated_by('\n', output)) {
-    std::string digits(line);
-    std::erase(digits, ' ');
-    if (const auto guid = Uuid::parse(digits)) return guid;
-  }
-  return std::nullopt;
 }
 
 }  // namespace
@@ -184,7 +171,8 @@ std::optional<FenceDevice> ipmi_device_of(const Configuration& config, const std
   for (const auto& level : declared->second.fencing) {
     for (const std::string& name : level) {
       const auto device = config.fence_devices.find(name);
-      if (device != config.fence_devices.end() && kIpmiAgents.contains(device->second.agent)) {
+      if (device != config.fence_devices.end() &&
+          bmc_protocol(device->second.agent) == BmcProtocol::ipmi) {
         return device->second;
       }
     }
@@ -194,21 +182,18 @@ std::optional<FenceDevice> ipmi_device_of(const Configuration& config, const std
 
 Result<SensorReadings> read_sensors(const std::optional<FenceDevice>& device,
                                     const std::string& search_path, Duration timeout) {
-  const auto output = run_ipmitool(
-      device, search_path, timeout, kSensorQueries,
-      [](std::string_view text) { return !parse_sensors(text).empty(); },
-      "ipmitool found no readable sensor");
+  const auto output = query_sensors(device, search_path, timeout);
   if (!output) return output.error();
   return parse_sensors(output.value());
 }
 
-Result<Uuid> read_system_guid(const FenceDevice& device, const std::string& search_path) {
-  const auto output = run_ipmitool(
-      device, search_path, device.timeout, kGuidQuery,
-      [](std::string_view text) { return parse_guid(text).has_value(); },
-      "the BMC has reported no GUID");
-  if (!output) return output.error();
-  return *parse_guid(output.value());
+Result<SpawnRequest> guid_query(const AgentCall& call, const std::string& agent,
+                                const std::string& search_path) {
+  SpawnRequest request = ipmitool_request(search_path, "");
+  if (const Status added = add_ipmi_login(request, call, agent); !added) return added.error();
+  // Get System GUID (IPMI 2.0, section 22.14). `mc guid` would guess the order of the bytes.
+  request.command.insert(request.command.end(), {"raw", "0x06", "0x37"});
+  return request;
 }
 
 }  // namespace clusterd::agent

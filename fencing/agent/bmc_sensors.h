@@ -7,8 +7,9 @@
 #include <string_view>
 
 #include "clusterd/base/result.h"
-#include "clusterd/base/uuid.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/os/child_process.h"
+#include "fencing/agent/agent_call.h"
 
 namespace clusterd::agent {
 
@@ -30,9 +31,10 @@ using SensorReadings = std::map<std::string, std::optional<std::string>>;
 [[nodiscard]] Result<SensorReadings> read_sensors(const std::optional<FenceDevice>& device,
                                                   const std::string& search_path, Duration timeout);
 
-// Returns the 16 bytes with which the BMC identifies its host, in the order in which it sends them.
-// Blocks for up to the device's timeout, and fails like read_sensors().
-[[nodiscard]] Result<Uuid> read_system_guid(const FenceDevice& device,
-                                            const std::string& search_path);
+// Returns the request that prints the 16 bytes with which the BMC identifies its host. It logs in
+// like `call` of the IPMI agent `agent`, with the password in the environment. Fails for options
+// that only the agent supports.
+[[nodiscard]] Result<SpawnRequest> guid_query(const AgentCall& call, const std::string& agent,
+                                              const std::string& search_path);
 
 }  // namespace clusterd::agent

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/notices/render.h"
 #include "fencing/agent/plug_list.h"
 
 namespace clusterd::agent {
@@ -52,7 +53,10 @@ std::string json_string(std::string_view text) {
 }
 
 FenceTest::FenceTest(CallRunner& runner, RunFenceTest request, Ended ended)
-    : runner_(runner), client_(request.client), ended_(std::move(ended)) {
+    : runner_(runner),
+      client_(request.client),
+      hosts_(std::move(request.hosts)),
+      ended_(std::move(ended)) {
   for (const auto& [name, levels] : request.nodes) nodes_[name].devices = unique_devices(levels);
 }
 
@@ -60,26 +64,31 @@ void FenceTest::begin() {
   for (auto& [name, node] : nodes_) {
     if (node.devices.empty()) continue;
     ++open_;
-    run_action(name, node, node.devices, "status", &FenceTest::on_status);
+    node.check =
+        std::make_unique<DeviceCheck>(runner_, test_round(name, node.devices, "status"), hosts_,
+                                      [this, key = name](CheckedDevices checked) {
+                                        const auto found = nodes_.find(key);
+                                        on_status(found->first, found->second, std::move(checked));
+                                      });
   }
   finish_when_complete();
 }
 
 void FenceTest::run_action(const std::string& name, Node& node,
                            const std::vector<NamedDevice>& devices, const char* action, Step next) {
-  RoundRequest request;
-  request.level = devices;
-  request.action = action;
-  request.node = name;
-  request.urgency = Urgency::test;
-  node.round = std::make_unique<Round>(runner_, std::move(request),
+  node.round = std::make_unique<Round>(runner_, test_round(name, devices, action),
                                        [this, next, &name, &node](std::vector<CallResult> results) {
                                          (this->*next)(name, node, std::move(results));
                                        });
 }
 
-void FenceTest::on_status(const std::string& name, Node& node, std::vector<CallResult> results) {
-  node.results = std::move(results);
+void FenceTest::on_status(const std::string& name, Node& node, CheckedDevices checked) {
+  node.results = std::move(checked.statuses);
+  for (const auto& [device, identity] : checked.checks.devices) {
+    if (const auto fault = identity_problem(identity, device, name)) {
+      node.faults[device] = render(*fault);
+    }
+  }
   for (std::size_t i = 0; i < node.devices.size(); ++i) {
     const CallResult& status = node.results[i];
     // After a timeout, `list` would time out too.
@@ -103,7 +112,7 @@ void FenceTest::on_metadata(const std::string& name, Node& node, std::vector<Cal
 void FenceTest::on_list(const std::string&, Node& node, std::vector<CallResult> results) {
   for (std::size_t i = 0; i < results.size(); ++i) {
     const auto problem = missing_plug(node.unverified[i], results[i]);
-    if (problem) node.missing[node.unverified[i].name] = *problem;
+    if (problem) node.faults[node.unverified[i].name] = *problem;
   }
   --open_;
   finish_when_complete();
@@ -121,11 +130,11 @@ void FenceTest::finish_when_complete() {
     first_node = false;
     event.json += "{\"node\":" + json_string(name) + ",\"devices\":[";
     for (std::size_t i = 0; i < node.devices.size(); ++i) {
-      const auto missing = node.missing.find(node.devices[i].name);
-      const bool exists = missing == node.missing.end();
+      const auto fault = node.faults.find(node.devices[i].name);
+      const bool is_sound = fault == node.faults.end();
       event.json += (i == 0 ? "" : ",") +
-                    device_json(node.devices[i], node.results[i], exists ? "" : missing->second);
-      if (!exists || power_of(node.results[i]) == Power::unknown) event.ok = false;
+                    device_json(node.devices[i], node.results[i], is_sound ? "" : fault->second);
+      if (!is_sound || power_of(node.results[i]) == Power::unknown) event.ok = false;
     }
     event.json += "]}";
   }

@@ -3,7 +3,7 @@
 //   {"nodes":[{"node":"n1","devices":[{"device":"bmc-n1","power":"on","ok":true,
 //                                      "seconds":0.312,"problem":""}]}]}
 // It changes no power state. If an outlet does not report "on" and its agent supports `list`, the
-// test also checks that the outlet exists (plug_list.h).
+// test also checks that the outlet exists (plug_list.h). Each BMC is compared with the hosts.
 #pragma once
 
 #include <functional>
@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "fencing/agent/device_check.h"
 #include "fencing/agent/round.h"
 
 namespace clusterd::agent {
@@ -29,22 +30,24 @@ class FenceTest {
  private:
   struct Node {
     std::vector<NamedDevice> devices;  // without duplicates, in the order of the levels
+    std::unique_ptr<DeviceCheck> check;
     std::unique_ptr<Round> round;
     std::vector<CallResult> results;
-    std::vector<NamedDevice> unverified;         // devices whose plug may not exist
-    std::map<std::string, std::string> missing;  // the error for each device with an unknown plug
+    std::vector<NamedDevice> unverified;        // devices whose plug may not exist
+    std::map<std::string, std::string> faults;  // by device: an unknown plug, or a wrong identity
   };
   using Step = void (FenceTest::*)(const std::string&, Node&, std::vector<CallResult>);
   // Runs `action` once on each device and passes the results to `next`.
   void run_action(const std::string& name, Node& node, const std::vector<NamedDevice>& devices,
                   const char* action, Step next);
-  void on_status(const std::string& name, Node& node, std::vector<CallResult> results);
+  void on_status(const std::string& name, Node& node, CheckedDevices checked);
   void on_metadata(const std::string& name, Node& node, std::vector<CallResult> results);
   void on_list(const std::string& name, Node& node, std::vector<CallResult> results);
   void finish_when_complete();
 
   CallRunner& runner_;
   const ClientId client_;
+  const HostUuids hosts_;
   std::map<std::string, Node> nodes_;
   std::size_t open_ = 0;
   Ended ended_;

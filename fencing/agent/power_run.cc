@@ -20,6 +20,11 @@ bool timed_out(const CallResult& result) {
   return std::holds_alternative<TimedOut>(result.end);
 }
 
+// The agents print "Already OFF" instead if they have sent no command.
+bool has_cut_power(const CallResult& off) {
+  return succeeded("off", off) && off.output.find("Powered OFF") != std::string::npos;
+}
+
 }  // namespace
 
 PowerRun::PowerRun(CallRunner& runner, DispatchPower request, Duration pause, Ended ended)
@@ -36,6 +41,7 @@ void PowerRun::begin() {
 
 void PowerRun::cancel() {
   round_.reset();
+  check_.reset();
   problems_ = {{"", "cancelled"}};
   finish(Outcome::unknown);
 }
@@ -52,6 +58,8 @@ void PowerRun::begin_level() {
     const std::string name = fmt::format("level {}", level_ + 1);
     problems_[name] = name + " has no device";
     give_up_level();
+  } else if (request_.hosts) {
+    check_devices(*request_.hosts);
   } else if (request_.kind == PowerOpKind::power_status) {
     verify(Duration(0));
   } else {
@@ -59,8 +67,8 @@ void PowerRun::begin_level() {
   }
 }
 
-void PowerRun::round(const char* action, std::optional<std::uint32_t> retries, Duration delay,
-                     void (PowerRun::*next)(const std::vector<CallResult>&)) {
+RoundRequest PowerRun::round_request(const char* action, std::optional<std::uint32_t> retries,
+                                     Duration delay) const {
   RoundRequest request;
   request.level = level();
   request.action = action;
@@ -69,8 +77,22 @@ void PowerRun::round(const char* action, std::optional<std::uint32_t> retries, D
   request.retries = retries;
   request.delay = delay;
   request.pause = pause_;
+  return request;
+}
+
+void PowerRun::check_devices(const HostUuids& hosts) {
+  const auto done = [this](CheckedDevices checked) {
+    checks_ = std::move(checked.checks);
+    on_status(checked.statuses);
+  };
+  check_ = std::make_unique<DeviceCheck>(
+      runner_, round_request("status", request_.retries, Duration(0)), hosts, done);
+}
+
+void PowerRun::round(const char* action, std::optional<std::uint32_t> retries, Duration delay,
+                     void (PowerRun::*next)(const std::vector<CallResult>&)) {
   round_ = std::make_unique<Round>(
-      runner_, std::move(request),
+      runner_, round_request(action, retries, delay),
       [this, next](std::vector<CallResult> results) { (this->*next)(results); });
 }
 
@@ -82,6 +104,9 @@ void PowerRun::switch_power() {
 void PowerRun::on_switched(const std::vector<CallResult>& results) {
   const bool fence = request_.kind == PowerOpKind::fence;
   record_errors(fence ? "off" : "on", results);
+  for (std::size_t i = 0; fence && i < results.size(); ++i) {
+    if (has_cut_power(results[i])) switched_.insert(level()[i].name);
+  }
   if (!std::all_of(results.begin(), results.end(), not_started)) may_have_acted_ = true;
   const bool timeout = std::any_of(results.begin(), results.end(), timed_out);
   const bool last = level_ + 1 == request_.levels.size();
@@ -179,6 +204,8 @@ void PowerRun::finish(Outcome outcome) {
   event.outcome = outcome;
   event.statuses = statuses_;
   event.level = names_;
+  event.checks = checks_;
+  event.switched = switched_;
   for (const auto& [device, problem] : problems_) {
     if (!event.detail.empty()) event.detail += "; ";
     event.detail += problem;

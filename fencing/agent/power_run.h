@@ -10,10 +10,12 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "fencing/agent/device_check.h"
 #include "fencing/agent/round.h"
 
 namespace clusterd::agent {
@@ -39,6 +41,9 @@ class PowerRun {
   void give_up_level();
   void record_errors(const std::string& action, const std::vector<CallResult>& results);
   void finish(Outcome outcome);
+  [[nodiscard]] RoundRequest round_request(const char* action, std::optional<std::uint32_t> retries,
+                                           Duration delay) const;
+  void check_devices(const HostUuids& hosts);
   void round(const char* action, std::optional<std::uint32_t> retries, Duration delay,
              void (PowerRun::*next)(const std::vector<CallResult>&));
 
@@ -54,7 +59,10 @@ class PowerRun {
   std::vector<std::string> names_;               // the devices of the level that was tried last
   // `names_` and `statuses_` after the first level at which a query has found power.
   std::optional<std::pair<std::vector<std::string>, std::map<std::string, Power>>> powered_;
+  IdentityChecks checks_;
+  std::set<std::string> switched_;
   std::unique_ptr<Round> round_;
+  std::unique_ptr<DeviceCheck> check_;
 };
 
 }  // namespace clusterd::agent

@@ -30,4 +30,12 @@ void WipedText::wipe() noexcept {
   bytes_.clear();
 }
 
+std::variant<ChildProcess, NotSpawned> spawn_and_wipe(SpawnRequest& request) {
+  auto spawned = ChildProcess::spawn(request);
+  for (std::string& variable : request.environment) {
+    explicit_bzero(variable.data(), variable.size());
+  }
+  return spawned;
+}
+
 }  // namespace clusterd::agent

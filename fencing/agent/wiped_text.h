@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/os/child_process.h"
+
 namespace clusterd::agent {
 
 class WipedText {
@@ -27,5 +29,8 @@ class WipedText {
 
   std::vector<char> bytes_;
 };
+
+// Starts a program, and then overwrites the environment in `request`, which may contain a password.
+[[nodiscard]] std::variant<ChildProcess, NotSpawned> spawn_and_wipe(SpawnRequest& request);
 
 }  // namespace clusterd::agent

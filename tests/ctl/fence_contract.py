@@ -23,6 +23,7 @@ while IFS== read -r key value; do
   case $key in
     action) action=$value ;;
     ip) ip=$value ;;
+    plug) plug=$value ;;
     password) password=$value ;;
   esac
 done
@@ -30,6 +31,10 @@ done
 if [ "$password" != right ] && [ "$fault" != ignores_password ]; then echo "denied"; exit 1; fi
 if [ "$ip" != here ]; then
   [ "$fault" != off_if_unreachable ] || { echo "Status: OFF"; exit 2; }
+  exit 1
+fi
+if [ "$plug" != 1 ]; then
+  [ "$fault" != off_if_missing ] || { echo "Status: OFF"; exit 2; }
   exit 1
 fi
 case $action in
@@ -45,7 +50,9 @@ esac
 """
 
 METADATA = """<resource-agent name="fence_fake">
-  <parameters><parameter name="ip"/><parameter name="password"/></parameters>
+  <parameters>
+    <parameter name="ip"/><parameter name="plug"/><parameter name="password"/>
+  </parameters>
   <actions><action name="on"/><action name="off"/><action name="status"/></actions>
 </resource-agent>
 """
@@ -58,6 +65,7 @@ FAILURES = {
     "ignores_password": ["a wrong password gives no status", "`off` with a wrong password fails",
                          "the host is still reported as on"],
     "off_if_unreachable": ["an unused address gives no status"],
+    "off_if_missing": ["a missing plug is not reported as off"],
     "ignores_off": ["the host is then reported as off"],
     "not_idempotent": ["`off` succeeds if the host is already off"],
 }
@@ -73,7 +81,7 @@ def run_contract(folder, fault):
     write(folder, "fault", fault + "\n")
     write(folder, "power", "")
     agent = os.path.join(folder, "fence_fake")
-    run = subprocess.run([PROGRAM, "--switch-off", "--timeout", "5", agent, "ip=here"],
+    run = subprocess.run([PROGRAM, "--switch-off", "--timeout", "5", agent, "ip=here", "plug=1"],
                          input="password=right\n", capture_output=True, text=True, timeout=60,
                          check=False)
     print(f"--- {fault}\n{run.stdout}{run.stderr}", end="")

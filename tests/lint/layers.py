@@ -111,7 +111,7 @@ LAYERS = {
                            "clusterd/os/image_file.h",
                            "clusterd/os/pause_lock.h",
                            "clusterd/os/deferred_signals.h",
-                           "fencing/agent/bmc_sensors.h",
+                           "fencing/agent/device_check.h",
                            "fencing/agent/agent_call.h",
                            "clusterd/os/file.h",
                            "clusterd/os/safe_file.h",

@@ -132,13 +132,14 @@ SimCluster::SimCluster(SimOptions options)
   for (std::uint32_t number = 1; number <= options_.nodes; ++number) {
     SimHost& host = env_.world.add(NodeId(number), MachineId{env_.uuid()});
     number > options_.voters() ? network_.add_satellite(host) : network_.add(host);
-    devices_.add("bmc-" + name_of(host.id), host.id);
+    devices_.add("bmc-" + name_of(host.id), host.id).has_guid = options_.bmcs_have_guids;
     for (const std::string& outlet : outlets_of(name_of(host.id))) {
       devices_.add(outlet, host.id, true);
     }
     nodes_[host.id] = std::make_unique<SimNode>(env_, host, network_, links_, devices_, *checkers_,
                                                 options_.node, hooks);
     if (options_.old.contains(number)) nodes_[host.id]->install(1);
+    nodes_[host.id]->hypervisor().facts().system_uuid = system_uuid_of(host.id);
     if (options_.facts) options_.facts(number, nodes_[host.id]->hypervisor().facts());
   }
   network_.fails_heuristic = [this](NodeId id) {

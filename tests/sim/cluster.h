@@ -54,6 +54,7 @@ struct SimOptions {
   std::function<void(std::uint32_t number, HostFacts&)> facts;
   bool drains_on_shutdown = true;
   bool confirms_power_off = true;
+  bool bmcs_have_guids = false;
   std::uint32_t satellites = 0;  // the last nodes; they are added once the cluster is initialized
   std::uint32_t pairs = 0;       // the last VMs are, or become, fault tolerant in a random run
   bool commands_via_voters = false;  // a command for a satellite's daemon goes to a voter instead

@@ -4,11 +4,17 @@
 #include <utility>
 
 #include "clusterd/model/cluster/fence_timing.h"
+#include "clusterd/model/config/fence_target.h"
 
 namespace clusterd::sim {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
+
+Uuid system_uuid_of(NodeId host) {
+  return {{0x5b, 1, static_cast<std::uint8_t>(host.value >> 8U),
+           static_cast<std::uint8_t>(host.value)}};
+}
 
 std::vector<std::string> SimDevices::names() const {
   std::vector<std::string> names;
@@ -172,15 +178,47 @@ void SimFencer::call(const RunPtr& run, const NamedDevice& device) {
   });
 }
 
+// Returns the device as its status is then queried.
+NamedDevice SimFencer::identify(const RunPtr& run, const NamedDevice& device) {
+  const SimDevice& model = devices_.device(device.name);
+  run->checks.hosts = digest_of_hosts(*run->request.hosts);
+  if (model.outlet || model.unreachable_nodes.contains(host_.id) ||
+      devices_.read(device.name) == Power::unknown) {
+    return device;
+  }
+  BmcDescription bmc{{{.uri = "/host"}},
+                     model.seems_read_only ? PowerPermission::denied : PowerPermission::granted};
+  if (model.has_guid) bmc.systems.front().guid = system_uuid_of(model.target);
+  if (model.second_system && !device.device.options.contains("systems_uri")) {
+    bmc.systems.push_back({.uri = "/second"});
+  }
+  const DeviceIdentity identity = identify_bmc(bmc, run->request.target_name, *run->request.hosts);
+  run->checks.devices[device.name] = identity;
+  NamedDevice directed = device;
+  directed.device = with_system(device.device, identity.system);
+  return directed;
+}
+
 void SimFencer::acted(const RunPtr& run, const NamedDevice& device) {
   const bool reached = !devices_.device(device.name).unreachable_nodes.contains(host_.id);
   const bool on = run->request.kind == PowerOpKind::power_on;
-  if (run->status_pass) {
+  const NamedDevice directed = run->request.hosts ? identify(run, device) : device;
+  const Power before = devices_.read(device.name);
+  std::optional<bool>& second = devices_.device(device.name).second_system;
+  const bool controls_second = reached && before != Power::unknown && second &&
+                               !directed.device.options.contains("systems_uri");
+  if (controls_second && run->status_pass) {
+    run->statuses[device.name] = *second ? Power::on : Power::off;
+  } else if (controls_second) {
+    second = on;
+  } else if (run->status_pass) {
     run->statuses[device.name] = reached ? devices_.read(device.name) : Power::unknown;
   } else if (!reached || !devices_.operate(device.name, on)) {
     run->problem = device.name + " does not respond";
     level_failed(run);
     return;
+  } else if (!on && before == Power::on) {
+    run->switched.insert(device.name);
   }
   ++run->device;
   // A miswired device may have powered off the host that runs this agent.
@@ -242,6 +280,8 @@ void SimFencer::end(const RunPtr& run, Outcome outcome, std::vector<std::string>
   if (!post_) return;
   PowerOperationEnded event{run->request.op, run->request.target, outcome,
                             run->statuses,   std::move(level),    run->problem};
+  event.checks = run->checks;
+  event.switched = run->switched;
   event.access = run->access;
   post_(std::move(event));
 }

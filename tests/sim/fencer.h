@@ -7,6 +7,8 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -28,6 +30,10 @@ struct SimDevice {
   bool reports_off = false;   // always reports "off"
   std::string agent_problem;  // if not empty, the agent fails with this error
   FlatSet<NodeId> unreachable_nodes;
+  bool has_guid = false;         // a BMC reports the system UUID of `target`
+  bool seems_read_only = false;  // by its role; it still executes commands
+  // The power of a second Redfish system, which the agent controls unless it has `systems_uri`.
+  std::optional<bool> second_system;
   SimTime latency{std::chrono::milliseconds(150)};
   // If set, it replaces `latency`: a query takes this long, and a command three times as long.
   SimTime request_time{0};
@@ -37,6 +43,8 @@ struct SimDevice {
   std::function<bool()> may_delay_cut;
   bool is_cutting = false;
 };
+
+[[nodiscard]] Uuid system_uuid_of(NodeId host);
 
 // All power devices, by name.
 class SimDevices {
@@ -104,12 +112,15 @@ class SimFencer final : public Fencer {
     std::string problem;
     std::vector<std::string> powered;  // the first level at which a query has found power
     std::map<std::string, Power> powered_statuses;
+    IdentityChecks checks;
+    std::set<std::string> switched;
   };
   using RunPtr = std::shared_ptr<Run>;
 
   void next(const RunPtr& run);
   void call(const RunPtr& run, const NamedDevice& device);
   void acted(const RunPtr& run, const NamedDevice& device);
+  [[nodiscard]] NamedDevice identify(const RunPtr& run, const NamedDevice& device);
   void level_failed(const RunPtr& run);
   void level_read(const RunPtr& run);
   void end(const RunPtr& run, Outcome outcome, std::vector<std::string> level);

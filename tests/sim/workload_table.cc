@@ -205,6 +205,7 @@ SiteDraft draw_cluster(const RunOptions& run, std::uint64_t seed, bool has_two_s
   }
   sim.backups = prng.chance(700) ? 1 : 0;
   sim.outlets = prng.chance(400);
+  sim.bmcs_have_guids = seed % 5 < 3;
   sim.network.device_votes = sim.voters() % 2 == 0 && prng.chance(300) ? 1 : 0;
   sim.network.two_node = sim.nodes == 2 && sim.network.device_votes == 0;
   sim.network.wait_for_all = prng.chance(300) || sim.network.two_node;

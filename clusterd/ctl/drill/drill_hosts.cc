@@ -1,14 +1,15 @@
 #include "clusterd/ctl/drill/drill_hosts.h"
 
-#include <algorithm>
 #include <pugixml.hpp>
 #include <sstream>
 
 #include "clusterd/adapters/host/virsh.h"
+#include "clusterd/model/cluster/device_identity.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl_drill.h"
-#include "fencing/agent/agent_call.h"
-#include "fencing/agent/bmc_sensors.h"
+#include "clusterd/notices/fencing.h"
+#include "fencing/agent/device_check.h"
 
 namespace clusterd::ctl::drill {
 namespace {
@@ -53,30 +54,31 @@ HostTable DrillHosts::inspect(const std::vector<std::string>& nodes) const {
 
 StepOutcome DrillHosts::identify(const std::string& node, const std::string& device,
                                  const HostTable& hosts) const {
-  const auto guid =
-      agent::read_system_guid(config_.fence_devices.at(device), agent::agent_search_path(""));
-  if (!guid) return skipped(notice::drill_device_unidentified(guid.error().message));
-  const std::string owner = host_of_guid(guid.value(), hosts);
-  if (owner == node) return passed(notice::drill_device_identified(node));
-  if (!owner.empty()) return failed(notice::drill_device_swapped(device, node, owner));
-  return skipped(
-      notice::drill_device_unidentified(notice::drill_guid_unmatched(guid.value().str())));
-}
-
-// IPMI 2.0, section 20.8, reverses all bytes. SMBIOS 3.0, section 7.2.1, reverses those of each of
-// the first three fields.
-std::string host_of_guid(const Uuid& guid, const HostTable& hosts) {
-  Uuid ipmi = guid;
-  std::ranges::reverse(ipmi.bytes);
-  Uuid smbios = guid;
-  for (const auto& [first, last] : {std::pair(0, 4), std::pair(4, 6), std::pair(6, 8)}) {
-    std::reverse(smbios.bytes.begin() + first, smbios.bytes.begin() + last);
-  }
-  std::vector<std::string> owners;
+  HostUuids uuids;
   for (const auto& [name, host] : hosts) {
-    if (host.system == guid || host.system == ipmi || host.system == smbios) owners.push_back(name);
+    if (host.system) uuids.emplace(name, *host.system);
   }
-  return owners.size() == 1 ? owners.front() : "";
+  const FenceDevice& declared = config_.fence_devices.at(device);
+  if (bmc_protocol(declared.agent) == BmcProtocol::none) {
+    return skipped(notice::drill_device_unidentified(notice::drill_device_no_bmc(declared.agent)));
+  }
+  const agent::CheckedDevices checked = agent::check_device_now({device, declared}, node, uuids);
+  const auto found = checked.checks.devices.find(device);
+  if (found == checked.checks.devices.end()) {
+    return skipped(notice::drill_device_unidentified(checked.errors.at(device)));
+  }
+  const DeviceIdentity& identity = found->second;
+  switch (identity.owner) {
+    case DeviceOwner::own:
+      return passed(notice::drill_device_identified(node));
+    case DeviceOwner::other:
+      return failed(notice::drill_device_swapped(device, node, identity.other_node));
+    case DeviceOwner::ambiguous:
+      return failed(notice::device_has_several_systems(device, node));
+    case DeviceOwner::unknown:
+      break;
+  }
+  return skipped(notice::drill_device_unidentified(notice::drill_guid_of_no_node()));
 }
 
 }  // namespace clusterd::ctl::drill

@@ -42,8 +42,4 @@ class DrillHosts {
   const std::string self_;
 };
 
-// Returns the only host whose system UUID is `guid`, or an empty string. BMCs send the bytes in the
-// order of IPMI, of SMBIOS or of RFC 4122, and all three are accepted.
-[[nodiscard]] std::string host_of_guid(const Uuid& guid, const HostTable& hosts);
-
 }  // namespace clusterd::ctl::drill

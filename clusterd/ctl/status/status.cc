@@ -82,7 +82,8 @@ std::string format_fence_methods(const NodeReport& node) {
   std::string text;
   for (const NodeReport::Device& device : node.fence_devices) {
     const std::string unverified = device.checking ? "checking" : text_of(device.power);
-    const std::string state = device.verified ? "ok" : unverified;
+    const std::string verified = device.proven ? "ok" : "unproven";
+    const std::string state = device.problem ? "unusable" : device.verified ? verified : unverified;
     add_to_list(text, device.name + ":" + (device.fence_failed ? "failed" : state), " ");
     for (const std::string& other : device.unreachable_from) text += ",unreachable-from-" + other;
   }

@@ -3,12 +3,15 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "clusterd/base/digest.h"
+#include "clusterd/base/notice.h"
 #include "clusterd/base/uuid.h"
+#include "clusterd/notices/fencing.h"
 
 namespace clusterd {
 namespace {
@@ -74,6 +77,21 @@ DeviceIdentity identify_bmc(const BmcDescription& bmc, const std::string& node,
     identity.other_node = owner;
   }
   return identity;
+}
+
+std::optional<Notice> identity_problem(const DeviceIdentity& identity, const std::string& device,
+                                       const std::string& node) {
+  switch (identity.owner) {
+    case DeviceOwner::other:
+      return notice::device_of_other_host(device, identity.other_node);
+    case DeviceOwner::ambiguous:
+      return notice::device_has_several_systems(device, node);
+    case DeviceOwner::unknown:
+    case DeviceOwner::own:
+      break;
+  }
+  if (identity.permission != PowerPermission::denied) return std::nullopt;
+  return notice::device_account_read_only(device);
 }
 
 }  // namespace clusterd

@@ -10,6 +10,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
+#include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/base/uuid.h"
 
@@ -77,6 +78,11 @@ struct BmcDescription {
 // Compares a BMC that is declared for `node` with the hosts. Cannot fail.
 [[nodiscard]] DeviceIdentity identify_bmc(const BmcDescription& bmc, const std::string& node,
                                           const HostUuids& hosts);
+
+// Returns why a device of `node` cannot be expected to fence it, or nullopt.
+[[nodiscard]] std::optional<Notice> identity_problem(const DeviceIdentity& identity,
+                                                     const std::string& device,
+                                                     const std::string& node);
 
 // Returns whether the device must not be used, because it would or could switch another system.
 [[nodiscard]] inline bool is_misdirected(const DeviceIdentity& identity) {

@@ -73,6 +73,8 @@ void read_capabilities(const std::string& xml, HostFacts& facts) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size())) return;
   const auto capabilities = document.child("capabilities");
+  facts.system_uuid =
+      Uuid::parse(trimmed_text(capabilities.child("host").child("uuid"))).value_or(Uuid{});
   const auto cpu = capabilities.child("host").child("cpu");
   if (const std::string model = trimmed_text(cpu.child("model")); !model.empty()) {
     facts.cpu_model = model;

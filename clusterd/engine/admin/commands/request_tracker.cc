@@ -11,6 +11,7 @@
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/data/backup/job_commands.h"
 #include "clusterd/engine/data/offers/point_guard.h"
@@ -82,6 +83,7 @@ void request_fence_test(StepContext& context, ClientId client, const TestFencing
   }
   RunFenceTest test;
   test.client = client;
+  test.hosts = host_uuids(state);
   for (const auto& [id, node] : state.nodes) {
     if (!request.node.empty() && node.name != request.node) continue;
     if (auto levels = fence_levels(state, id); !levels.empty()) {

@@ -7,6 +7,7 @@
 #include "clusterd/engine/admin/status/firmware_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/admin/status/settled_state.h"
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
 #include "clusterd/engine/kernel/calendar.h"
@@ -25,6 +26,7 @@
 #include "clusterd/engine/vm/resources/resource_status.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/links.h"
 #include "clusterd/notices/protection.h"
@@ -171,7 +173,9 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
       alarms.push_back(
           notice::alarm_device_unreachable(device, node.name, node_name(state, from), error));
     }
-    if (is_device_untrusted(node, device, node.boot)) {
+    if (const auto problem = device_problem(node, device)) {
+      alarms.push_back(notice::alarm_device_unusable(device, node.name, *problem));
+    } else if (is_device_untrusted(node, device, node.boot)) {
       alarms.push_back(notice::alarm_device_untrusted(device, node.name));
     } else if (is_member && status.boot == node.boot && status.power == Power::off) {
       alarms.push_back(notice::alarm_device_reports_off(device, node.name));

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/admin/status/condition_status.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
@@ -123,6 +124,8 @@ NodeReport::Device report_device(const ClusterState& state, const NodeState& nod
   NodeReport::Device report{name, status.power, is_device_verified(node, name, node.boot),
                             status.query_duration};
   report.fence_failed = status.boot == node.boot && status.failed_fence;
+  report.proven = is_device_proven(node, name);
+  report.problem = device_problem(node, name);
   if (report.fence_failed) report.power = *status.failed_fence;
   for (const auto& [from, error] : status.unreachable_from) {
     if (is_path_broken(state, status, from))

@@ -5,6 +5,7 @@
 #include "clusterd/engine/cluster/fencing/absent_nodes.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
@@ -120,8 +121,11 @@ void distrust_devices(ClusterState& state, const NodeBoot& target,
   // A device that was reconfigured during the fence has no DeviceStatus, and is not affected.
   for (auto& [device, known] : state.nodes.at(target.node).device_status) {
     if (std::find(level.begin(), level.end(), device) == level.end()) continue;
-    known = DeviceStatus{target.boot, Power::off,           state.time,
-                         {},          known.query_duration, DeviceHistory::untrusted};
+    known = status_for_boot(known, target.boot);
+    known.power = Power::off;
+    known.at = state.time;
+    known.history = DeviceHistory::untrusted;
+    known.has_switched = false;
   }
 }
 
@@ -251,6 +255,7 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   if (!problem) problem = check_off_status(state, target, body.level);
   if (!problem) problem = check_other_losses(state, *node.loss);
   if (!problem) {
+    record_switched_devices(node, body);
     record_death(state, entry.observer, target, DeathCause::fenced,
                  notice::death_by_fence(body.level, node_name(state, entry.sender)),
                  device_outcomes(node, body, target.boot));
@@ -316,8 +321,10 @@ void record_query_success(NodeState& node, NodeId executor, DeviceStatus& known)
 
 // Records the status that a device reported for a member.
 void record_device_status(ClusterState& state, NodeState& node, const PowerOperation& operation,
-                          const std::string& device, Power status, const std::string& detail) {
+                          const std::string& device, Power status,
+                          const PowerOperationResult& body) {
   const NodeBoot& target = operation.target;
+  const std::string& detail = body.detail;
   // "On" does not restore trust: it does not show that the device can power the node off.
   if (is_device_untrusted(node, device, target.boot)) return;
   const bool was_trusted = is_off_trusted(node, device, target.boot);
@@ -325,8 +332,9 @@ void record_device_status(ClusterState& state, NodeState& node, const PowerOpera
   if (!node.device_status.contains(device)) node.devices_polled_at.clear();
   DeviceStatus& known = node.device_status[device];
   if (known.boot != target.boot) {
-    known = DeviceStatus{target.boot, Power::unknown,        {}, {}, known.query_duration,
-                         {},          known.unreachable_from};
+    const auto unreachable_from = known.unreachable_from;
+    known = status_for_boot(known, target.boot);
+    known.unreachable_from = unreachable_from;
   }
   if (status != Power::unknown) {
     record_query_success(node, operation.executor.node, known);
@@ -342,7 +350,7 @@ void record_device_status(ClusterState& state, NodeState& node, const PowerOpera
   known.power = status;
   known.at = state.time;
   known.detail = detail;
-  known.query_duration = std::max(state.time - operation.since, Duration(1));
+  known.query_duration = std::max(state.time - operation.since - body.checks.took, Duration(1));
   // If "off" from this device was trusted, it stays trusted while the device is down (R17).
   known.history =
       status == Power::unknown && was_trusted ? DeviceHistory::was_on : DeviceHistory::none;
@@ -428,8 +436,9 @@ void close_status_query(ApplyContext& entry, const PowerOperationResult& body, N
   const NodeBoot& target = operation.target;
   if (in_view(state, target)) {
     for (const auto& [device, status] : body.statuses) {
-      record_device_status(state, node, operation, device, status, body.detail);
+      record_device_status(state, node, operation, device, status, body);
     }
+    record_identities(node, body);
     const auto has_left = [&](const auto& peer) { return member_of(state, peer.first) == nullptr; };
     erase_if(node.devices_polled_at, has_left);
     for (auto& [device, known] : node.device_status) erase_if(known.unreachable_from, has_left);
@@ -631,6 +640,10 @@ void admit_replacement(ClusterState& state, const NodeObserver& observer, const 
   if (!waits) return;
   node.machine = member->machine;
   node.proofs = {};
+  for (auto& [device, known] : node.device_status) {
+    known.identity = {};
+    known.has_switched = false;
+  }
   node.boot = member->boot;
   observer.boot_joined(state, dead.node);
   node.replaced = false;

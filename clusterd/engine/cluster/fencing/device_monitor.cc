@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/config/fence_endpoint.h"
+#include "clusterd/model/config/fence_target.h"
 
 namespace clusterd {
 namespace {
@@ -32,12 +34,27 @@ bool has_untested_executor(const ClusterState& state, NodeId target) {
   });
 }
 
+// Returns whether a BMC that is not known to be that of `target` could be recognized now, because
+// the hosts have reported other UUIDs since its last query.
+bool awaits_comparison(const ClusterState& state, NodeId target, const std::string& name) {
+  const NodeState& node = state.nodes.at(target);
+  const DeviceStatus& device = node.device_status.at(name);
+  if (device.identity.owner == DeviceOwner::own || node.facts.system_uuid.is_nil()) return false;
+  const auto declared = state.config.fence_devices.find(name);
+  return declared != state.config.fence_devices.end() &&
+         bmc_protocol(declared->second.agent) != BmcProtocol::none &&
+         device.compared_with != digest_of_hosts(host_uuids(state));
+}
+
 // Returns when a device of `target` must be queried again.
-ClusterTime next_query_time(const ClusterState& state, NodeId target, const DeviceStatus& device) {
+ClusterTime next_query_time(const ClusterState& state, NodeId target, const std::string& name) {
+  const NodeState& node = state.nodes.at(target);
+  const DeviceStatus& device = node.device_status.at(name);
   if (device.power != Power::on || device.failed_fence == Power::unknown)
     return device.at + kUnverifiedInterval;
-  const Duration interval = state.config.cluster.timers.fence_monitor_interval;
-  if (has_untested_executor(state, target)) {
+  Duration interval = state.config.cluster.timers.fence_monitor_interval;
+  if (device_problem(node, name)) interval = std::min(interval, kUnverifiedInterval);
+  if (has_untested_executor(state, target) || awaits_comparison(state, target, name)) {
     // After a cold start, each voter queries every other node. Limit that to one query per second.
     const Duration paced = std::chrono::seconds(std::ranges::distance(state.view.members()));
     return device.at + std::min(interval, std::max(kUntestedInterval, paced));
@@ -66,7 +83,7 @@ std::optional<DueQuery> due_query(const ClusterState& state, NodeId id, ClusterT
       }
       if (found->second.history == DeviceHistory::untrusted) continue;
       if (busy && is_off_trusted(node, device, member->boot)) continue;
-      const ClusterTime at = next_query_time(state, id, found->second);
+      const ClusterTime at = next_query_time(state, id, device);
       due = due || at <= now;
       if (at > now) keep_earliest(next, at);
     }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
@@ -13,11 +14,16 @@
 namespace clusterd {
 namespace {
 
+bool is_regular_check(const ClusterState& state, const PowerOperation& operation) {
+  return operation.kind == PowerOpKind::power_status && in_view(state, operation.target);
+}
+
 FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const NodeState& node) {
   const PowerOperation& operation = *node.power;
-  FenceLevels levels = fence_levels(state, target);
+  const bool is_check = is_regular_check(state, operation);
+  FenceLevels levels = is_check ? fence_levels(state, target) : usable_fence_levels(state, target);
   // The device monitor queries all devices of a member at once. A lost node is queried by level.
-  if (operation.kind == PowerOpKind::power_status && in_view(state, operation.target)) {
+  if (is_check) {
     for (; levels.size() > 1; levels.erase(levels.begin() + 1)) {
       levels[0].insert(levels[0].end(), levels[1].begin(), levels[1].end());
     }
@@ -64,6 +70,14 @@ std::optional<Notice> dispatch_blocker(const ClusterState& state, const NodeStat
   return kind == PowerOpKind::fence && node.loss ? satellite_loss_blocker(state) : std::nullopt;
 }
 
+// Returns why no level of the node may be used, if that is because of a device's identity.
+std::optional<Notice> misdirected_device(const NodeState& node) {
+  for (const auto& [device, known] : node.device_status) {
+    if (is_misdirected(known.identity)) return device_problem(node, device);
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
@@ -72,6 +86,8 @@ void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
   found->second.ended_at = context.now();
   found->second.result = PowerOperationResult{event.op,       event.target, event.outcome,
                                               event.statuses, event.level,  event.detail};
+  found->second.result->checks = event.checks;
+  found->second.result->switched = event.switched;
   const auto target = context.state().nodes.find(event.target);
   if (target == context.state().nodes.end()) return;
   if (const auto& power = target->second.power; power && power->id == event.op) {
@@ -180,15 +196,25 @@ void FenceExecutor::begin(StepContext& context, NodeId target, const NodeState& 
                                         notice::power_operation_already_executed()};
     return;
   }
-  if (auto reason = dispatch_blocker(state, node)) {
+  FenceLevels levels = levels_for_operation(state, target, node);
+  std::optional<Notice> reason = dispatch_blocker(state, node);
+  if (!reason && levels.empty()) reason = misdirected_device(node);
+  if (reason) {
     local.result = PowerOperationResult{
         operation.id, target, Outcome::failed_without_effect, {}, {}, {}, std::move(reason)};
     context.wake_at(context.now());  // the next step reports it
     return;
   }
-  context.emit(DispatchPower{operation.id, operation.kind, target, node_name(state, target),
-                             levels_for_operation(state, target, node),
-                             context.timers().fence_retries});
+  DispatchPower request{operation.id,
+                        operation.kind,
+                        target,
+                        node_name(state, target),
+                        std::move(levels),
+                        context.timers().fence_retries};
+  if (is_regular_check(state, operation) && state.feature_level >= kDeviceIdentityLevel) {
+    request.hosts = host_uuids(state);
+  }
+  context.emit(std::move(request));
 }
 
 void FenceExecutor::return_unstarted(StepContext& context) {

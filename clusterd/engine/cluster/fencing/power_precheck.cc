@@ -134,7 +134,7 @@ void PowerPrecheck::query_if_due(StepContext& context, NodeId node, Check& check
   const bool is_lost = member_of(state, node) == nullptr && !is_undecided(state, node);
   if (scheduled == nullptr || is_lost || !context.quorate()) return;
   if (context.now() < scheduled->at) return context.wake_at(scheduled->at);
-  FenceLevels levels = fence_levels(state, node);
+  FenceLevels levels = usable_fence_levels(state, node);
   if (levels.empty()) return;
   check.level %= levels.size();
   // The next query, perhaps of another level, comes sooner than a retry would.

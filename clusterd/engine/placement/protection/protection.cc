@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/engine/placement/protection/failure_model.h"
@@ -25,7 +26,7 @@ bool can_fence_by_device(const ClusterState& state, NodeId id, std::optional<Nod
   const auto usable = [&](const std::vector<std::string>& level) {
     return !level.empty() && std::all_of(level.begin(), level.end(), [&](const auto& device) {
       return responds(device) && is_device_verified(node, device, node.boot) &&
-             !node.device_status.at(device).failed_fence &&
+             !node.device_status.at(device).failed_fence && !device_problem(node, device) &&
              !(executor && node.device_status.at(device).unreachable_from.contains(*executor));
     });
   };

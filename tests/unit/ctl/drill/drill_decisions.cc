@@ -129,17 +129,6 @@ TEST_CASE("drill: a missing storage heartbeat does not prevent one") {
   CHECK(reserve_obstacle(status, reserve, {}, "canary") == notice::drill_spends_reserve);
 }
 
-TEST_CASE("drill: a GUID identifies a host in each byte order, unless hosts share it") {
-  HostTable hosts{{"n1", {Uuid::parse("00112233-4455-6677-8899-aabbccddeeff")}}, {"n2", {}}};
-  for (const char* guid : {"00112233445566778899aabbccddeeff", "33221100554477668899aabbccddeeff",
-                           "ffeeddccbbaa99887766554433221100"}) {
-    CHECK(host_of_guid(*Uuid::parse(guid), hosts) == "n1");
-  }
-  CHECK(host_of_guid(Uuid{}, hosts).empty());
-  hosts["n2"] = hosts["n1"];
-  CHECK(host_of_guid(*hosts["n1"].system, hosts).empty());
-}
-
 TEST_CASE("drill: a new boot must find every flushed record of the same disk") {
   const auto before = parse_canary_state(
       "0000000000001000: 0x4c4c5244 0x00000011 0x00000033 0x00000000\r\n"
