@@ -84,6 +84,7 @@ void WatchdogClient::post_status(const WatchdogReply& reply) {
   event.problem = text_of(reply.problem);
   event.last_reset = last_reset_;
   event.ring = ring_;
+  event.missed_reset = last_reset_.ends_with(kMissedReset);
   events_.post(std::move(event));
 }
 

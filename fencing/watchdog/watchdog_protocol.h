@@ -19,6 +19,9 @@ namespace clusterd::watchdog {
 
 inline constexpr const char* kWatchdogSocket = "/run/clusterd/watchdog";
 inline constexpr const char* kResetReason = "/var/lib/clusterd/last-reset";
+// Ends the reason in that file if the hardware was overdue.
+inline constexpr const char* kMissedReset =
+    "; the hardware did not fire, so it was reset in software";
 
 template <std::size_t N>
 using FixedText = std::array<char, N>;  // zero-terminated
@@ -46,6 +49,10 @@ struct WatchdogRequest {
   // If not 0, the request only postpones the deadline of a watchdog that the daemon has
   // armed, and all fields but `until_ms` are ignored. clusterd-heartbeat sends such requests.
   std::uint64_t extend_only = 0;
+  // Only in the request that a server saves for the next one: the timeout that the hardware has
+  // reported, and the last feed on CLOCK_MONOTONIC.
+  std::int64_t device_timeout_s = 0;
+  std::int64_t fed_ms = 0;
 };
 
 // The server's status, sent to each new connection and after every change.

@@ -22,6 +22,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/units.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/packet_socket.h"
 #include "clusterd/os/wall_clock.h"
@@ -29,8 +30,14 @@
 namespace clusterd::watchdog {
 namespace {
 
+constexpr Duration kOverdueInterval{50};  // between two checks of a device that is not being fed
+
 Instant instant(std::int64_t ms) {
   return Instant(Duration(ms));
+}
+
+Instant monotonic() {
+  return Instant(std::chrono::floor<Duration>(std::chrono::steady_clock::now().time_since_epoch()));
 }
 
 }  // namespace
@@ -60,6 +67,9 @@ WatchdogServer::WatchdogServer(WatchdogServerOptions options, int listener)
     std::memcpy(static_cast<void*>(&request_), bytes.data(),
                 std::min(bytes.size(), sizeof request_));
     resumes_ = true;
+    if (request_.device_timeout_s > 0) {
+      countdown_ = {instant(request_.fed_ms), std::chrono::seconds(request_.device_timeout_s)};
+    }
     // A restarted clusterd-heartbeat may need longer for a renewal than the hardware waits.
     if (boottime() < deadline()) open();
   }
@@ -69,6 +79,10 @@ WatchdogServer::WatchdogServer(WatchdogServerOptions options, int listener)
 void WatchdogServer::save_request() const {
   WatchdogRequest saved = request_;
   saved.until_ms = deadline().time_since_epoch().count();
+  if (countdown_) {
+    saved.device_timeout_s = countdown_->timeout.count();
+    saved.fed_ms = countdown_->fed.time_since_epoch().count();
+  }
   const Status written = publish_file(request_file(), request_file() + ".new",
                                       {reinterpret_cast<const char*>(&saved), sizeof saved});
   if (written) return;
@@ -85,14 +99,15 @@ bool WatchdogServer::run_once(Duration timeout) {
   for (const auto& [fd, client] : clients_) waits.push_back({fd, POLLIN, 0});
   Duration left = timeout;
   if (device_) left = std::clamp(next_feed_ - boottime(), Duration(0), timeout);
+  if (countdown_ && (expired_ || !device_)) left = std::min(left, kOverdueInterval);
   if (poll(waits.data(), waits.size(), static_cast<int>(left.count())) > 0) {
     if (waits[0].revents != 0) accept_client();
     for (std::size_t i = 1; i < waits.size(); ++i) {
       if (waits[i].revents != 0) receive_requests(waits[i].fd);
     }
   }
-  const Instant now = boottime();
-  if (device_ && now >= next_feed_) feed(now);
+  if (device_ && boottime() >= next_feed_) feed();
+  reset_if_overdue();
   return !closed_;
 }
 
@@ -155,22 +170,33 @@ void WatchdogServer::open() {
   problem_.clear();
   expired_ = false;
   next_feed_ = boottime();
-  if (std::exchange(unstoppable_, false)) return;
-  auto opened =
-      WatchdogDevice::open(text_of(request_.device), std::chrono::seconds(request_.timeout_s));
+  const Instant began = monotonic();
+  counter_check_ = {};
+  if (std::exchange(unstoppable_, false)) {
+    countdown_ = {began, device_->timeout()};
+    return;
+  }
+  auto opened = WatchdogDevice::open(
+      text_of(request_.device), std::chrono::seconds(request_.timeout_s), options_.fake_driver);
   if (!opened) {
     problem_ = opened.error().message;
     return;
   }
   device_ = std::move(opened).value();
+  countdown_ = {began, device_->timeout()};
   closed_ = false;
   identity_ = device_->identity();
   unsafe_ = device_->unsafe();
   std::printf("Opened %s (%s), timeout %lld s\n", text_of(request_.device).c_str(),
               identity_.c_str(), static_cast<long long>(device_->timeout().count()));
+  if (options_.software_reset == nullptr) return;
+  if (const Status ready = options_.software_reset->check(text_of(request_.device)); !ready) {
+    std::printf("Only the hardware can reset this node: %s\n", ready.error().message.c_str());
+  }
 }
 
 void WatchdogServer::close() {
+  countdown_.reset();
   if (!device_ || unstoppable_) return;
   if (device_->stop()) {
     device_.reset();
@@ -182,17 +208,63 @@ void WatchdogServer::close() {
   }
 }
 
-void WatchdogServer::feed(Instant now) {
+void WatchdogServer::feed() {
+  // Read before the lease is checked, so that a freeze cannot postpone the reset in software.
+  const Instant began = monotonic();
+  const Instant now = boottime();
   next_feed_ = now + std::chrono::duration_cast<Duration>(device_->timeout()) / 4;
   const bool should_feed = unstoppable_ || now < deadline();
   if (should_feed != !expired_) record_reset(!should_feed);
   expired_ = !should_feed;
   if (!should_feed) return;
+  // The last feed of a lease is never omitted, which would bring the reset forward.
+  if (countdown_ && check_counter() && next_feed_ < deadline()) return;
   const Status fed = device_->feed();
+  if (fed && countdown_) {
+    countdown_ = {began, device_->timeout()};
+    const std::optional<int> counter = device_->counter();
+    counter_check_.fed(monotonic(), counter);
+    save_request();
+  }
   const std::string problem = fed ? "" : fed.error().message;
   if (problem == problem_) return;
   problem_ = problem;
   broadcast_status();
+}
+
+bool WatchdogServer::check_counter() {
+  if (!unsafe_.empty()) return false;
+  const Instant now = monotonic();
+  const CounterCheck::Result result =
+      counter_check_.evaluate(now, device_->counter(), device_->timeout());
+  if (result == CounterCheck::Result::is_stuck) {
+    unsafe_ =
+        fmt::format("the counter of {} is stuck, so it would not reset a hung host", identity_);
+    std::fprintf(stderr, "The watchdog is unsafe: %s\n", unsafe_.c_str());
+    broadcast_status();
+  }
+  return result == CounterCheck::Result::needs_time;
+}
+
+// Nothing between the decision and the reset may wait for a disk, not even a log message.
+void WatchdogServer::reset_if_overdue() {
+  if (!countdown_ || options_.software_reset == nullptr || boottime() < deadline()) return;
+  const Duration unfed = monotonic() - countdown_->fed;
+  const Duration due = software_reset_delay(countdown_->timeout);
+  const std::string device = text_of(request_.device);
+  if (unfed >= due) {
+    const Status reset = options_.software_reset->reset(device);
+    if (reset || std::exchange(reset_problem_, reset.error().message) == reset.error().message)
+      return;
+    std::fprintf(stderr, "Cannot reset this node in software: %s\n", reset_problem_.c_str());
+    return;
+  }
+  // The record gets half a timeout to reach the disk. A server without the device cannot blame the
+  // hardware, which the kernel has fed when the earlier server died.
+  const bool missed = device_ && unfed >= due - Duration(countdown_->timeout) / 2;
+  if (!missed || countdown_->missed || !options_.software_reset->check(device)) return;
+  countdown_->missed = true;
+  record_reset(true);
 }
 
 // Writes the cause of an imminent reset to the reason file, or removes the file if the lease was
@@ -201,8 +273,9 @@ void WatchdogServer::record_reset(bool imminent) {
   std::string text;
   if (imminent) {
     const std::string reason =
-        fmt::format("{}: fewer than half of the nodes responded for {}", format_time(wall_now()),
-                    format_duration(Duration(request_.lease_ms)));
+        fmt::format("{}: fewer than half of the nodes responded for {}{}", format_time(wall_now()),
+                    format_duration(Duration(request_.lease_ms)),
+                    countdown_ && countdown_->missed ? kMissedReset : "");
     std::fprintf(stderr, "The watchdog will reset this node within %lld s: %s\n",
                  static_cast<long long>(device_->timeout().count()), reason.c_str());
     text = fmt::format("{} {}\n", text_of(request_.boot), reason);

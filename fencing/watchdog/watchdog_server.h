@@ -3,16 +3,20 @@
 //
 // It runs in its own small process that never blocks, so the daemon can hang, crash or be replaced
 // while the lease is valid. Requests carry an absolute deadline instead of "feed now", so a delayed
-// request cannot extend the lease.
+// request cannot extend the lease. If the hardware does not fire after the lease, the server resets
+// the host in software.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "clusterd/os/descriptor.h"
 #include "fencing/watchdog/boottime.h"
+#include "fencing/watchdog/counter_check.h"
+#include "fencing/watchdog/software_reset.h"
 #include "fencing/watchdog/watchdog_device.h"
 #include "fencing/watchdog/watchdog_protocol.h"
 
@@ -20,7 +24,9 @@ namespace clusterd::watchdog {
 
 struct WatchdogServerOptions {
   std::string socket = kWatchdogSocket;
-  std::string reason_file = kResetReason;  // stores the cause of a reset for the next boot
+  std::string reason_file = kResetReason;   // stores the cause of a reset for the next boot
+  SoftwareReset* software_reset = nullptr;  // must outlive the server
+  FakeDriver fake_driver{};
 };
 
 class WatchdogServer {
@@ -43,8 +49,15 @@ class WatchdogServer {
     std::uint64_t last_request = 0;
   };
 
+  // The hardware's timer, which also runs while no server has the device open.
+  struct Countdown {
+    Instant fed;  // on CLOCK_MONOTONIC, which stops with the hardware while the host is suspended
+    std::chrono::seconds timeout;
+    bool missed = false;  // the reason file records that the hardware is overdue
+  };
+
   WatchdogServer(WatchdogServerOptions options, int listener);
-  // Holds `request_` and deadline() while the device is open, for the next server.
+  // Holds `request_`, deadline() and `countdown_` while the device is open, for the next server.
   [[nodiscard]] std::string request_file() const { return options_.socket + ".request"; }
   void save_request() const;
   void remove_request() const;
@@ -54,7 +67,10 @@ class WatchdogServer {
   [[nodiscard]] Instant deadline() const;
   void open();
   void close();
-  void feed(Instant now);
+  void feed();
+  // Distrusts a counter that is stuck. Returns true if that check needs a feed to be omitted.
+  [[nodiscard]] bool check_counter();
+  void reset_if_overdue();
   void send_status(int client, std::uint64_t number) const;
   void broadcast_status();
   void record_reset(bool imminent);
@@ -71,7 +87,10 @@ class WatchdogServer {
   WatchdogRequest request_;
   Instant extended_;  // the latest deadline of the requests with `extend_only`
   Instant next_feed_;
-  std::string identity_;  // of the device that was opened last
+  std::optional<Countdown> countdown_;  // unset unless the watchdog is armed
+  CounterCheck counter_check_;
+  std::string reset_problem_;  // why the last reset in software has failed
+  std::string identity_;       // of the device that was opened last
   std::string unsafe_;
   std::string problem_;
   struct ReasonWriter;

@@ -1,6 +1,7 @@
 // Self-fencing by watchdog (protocol rule R20): state, messages, event and requests.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -35,13 +36,15 @@ struct WatchdogStatus {
   std::string unsafe;       // why the device may fail to reset the node; empty if it is reliable
   std::optional<Notice> problem;  // why it is not armed although the configuration requires it
   std::string last_reset;  // the time and cause of the last watchdog reset; empty if there was none
-  std::uint64_t serial = 0;  // the sender's sequence number for this report
-  LogIndex at;               // the log entry of this report
-  bool in_use = false;       // the device is open, or may be opened without a further report
-  LeasePaths paths{};        // all false unless it is armed
+  std::uint64_t serial = 0;   // the sender's sequence number for this report
+  LogIndex at;                // the log entry of this report
+  bool in_use = false;        // the device is open, or may be opened without a further report
+  LeasePaths paths{};         // all false unless it is armed
+  bool missed_reset = false;  // `last_reset` was in software, because the hardware did not fire
 
   CLUSTERD_FIELDS(s.boot, s.armed, s.lease, s.timeout, s.nodes, s.device, s.unsafe, s.problem,
-                  s.last_reset, s.serial, s.at, s.in_use, s.paths);
+                  s.last_reset, s.serial, s.at, s.in_use, s.paths, s.missed_reset);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 13 : 14; }
   friend bool operator==(const WatchdogStatus&, const WatchdogStatus&) = default;
 };
 
@@ -91,13 +94,14 @@ struct WatchdogChanged {
   Duration lease{0};    // the lease length that was set with it
   Duration timeout{0};  // the timeout that the hardware reports
   std::string device;
-  std::string unsafe;      // see WatchdogStatus
-  std::string problem;     // why the device cannot be opened or fed
-  std::string last_reset;  // see WatchdogStatus
-  Duration ring{0};        // the longest time that Corosync needs to form a ring after a loss
+  std::string unsafe;         // see WatchdogStatus
+  std::string problem;        // why the device cannot be opened or fed
+  std::string last_reset;     // see WatchdogStatus
+  Duration ring{0};           // the longest time that Corosync needs to form a ring after a loss
+  bool missed_reset = false;  // see WatchdogStatus
 
   CLUSTERD_FIELDS(s.open, s.until, s.lease, s.timeout, s.device, s.unsafe, s.problem, s.last_reset,
-                  s.ring);
+                  s.ring, s.missed_reset);
 };
 
 // Opens the watchdog if necessary and has it fed until `until`, even if this daemon exits. The port

@@ -29,6 +29,10 @@ Duration latest_reset(const WatchdogSettings& settings) {
   return settings.lease + 2 * hardware_timeout(settings);
 }
 
+Duration software_reset_delay(Duration timeout) {
+  return 3 * timeout;
+}
+
 Duration ping_interval(Duration lease) {
   return std::max(lease / kPings, Duration(1));
 }

@@ -13,6 +13,9 @@ namespace clusterd {
 // Returns the time from a node's last acknowledged ping to its reset. Some hardware resets only at
 // the second expiry of its timeout. A frozen node can last longer: see shortest_wait().
 [[nodiscard]] Duration latest_reset(const WatchdogSettings& settings);
+// Returns the time from the last feed until the reset in software. That is one timeout after the
+// hardware's second expiry, and one before the end of shortest_wait().
+[[nodiscard]] Duration software_reset_delay(Duration timeout);
 // Returns the time between two pings of one node: a tenth of the lease.
 [[nodiscard]] Duration ping_interval(Duration lease);
 

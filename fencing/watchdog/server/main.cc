@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "clusterd/base/version.h"
+#include "fencing/watchdog/server/sysrq_reset.h"
 #include "fencing/watchdog/watchdog_server.h"
 
 int main(int argc, char** argv) {
@@ -19,7 +20,8 @@ int main(int argc, char** argv) {
   setvbuf(stdout, nullptr, _IOLBF, 0);
   // Swapping must not delay this process, or the node would be reset.
   if (mlockall(MCL_CURRENT | MCL_FUTURE) != 0) std::perror("Cannot lock memory");
-  const auto server = clusterd::watchdog::WatchdogServer::create({});
+  clusterd::watchdog::SysrqReset reset;
+  const auto server = clusterd::watchdog::WatchdogServer::create({.software_reset = &reset});
   if (!server) {
     std::fprintf(stderr, "%s\n", server.error().message.c_str());
     return 1;
