@@ -38,6 +38,8 @@ CLUSTERD_NOTICE(fence_started_drill, (node, executor),
 CLUSTERD_NOTICE(fence_waits_for_drill, (left),
                 "a drill tests its watchdog, so its fence devices wait for {left}");
 CLUSTERD_NOTICE(watchdog_failed_drill, (), "it has not reset its node in a drill");
+CLUSTERD_NOTICE(watchdog_did_not_fire, (),
+                "the watchdog did not fire, so its node was reset in software");
 
 CLUSTERD_NOTICE(alarm_drill_failed, (reason), "The last drill has failed: {reason}");
 CLUSTERD_NOTICE(alarm_drill_overdue, (due), "The drill that was due at {due} has not run");
@@ -46,6 +48,9 @@ CLUSTERD_NOTICE(alarm_drill_abandoned, (vm, drained),
                 "{drained:?, and % may be drained}");
 CLUSTERD_NOTICE(alarm_device_failed_drill, (node, device, reason),
                 "Fence device {device} of {node} has failed a drill: {reason}");
+CLUSTERD_NOTICE(alarm_watchdog_did_not_fire, (node),
+                "The watchdog of {node} did not fire, and is no longer trusted. The node was reset "
+                "in software");
 CLUSTERD_NOTICE(alarm_watchdog_failed_drill, (node, reason),
                 "The watchdog of {node} has failed a drill, and is no longer trusted: {reason}");
 

@@ -55,7 +55,7 @@ void Player::add_faults() {
     which.store().wipe();
     host.hook_files.clear();
   };
-  // watchdog n1 late-feed | latency 1000 | server-down 3s: see SimWatchdog.
+  // watchdog n1 late-feed | latency 1000 | server-down 3s | never-fires | stuck: see SimWatchdog.
   commands_["watchdog"] = [this](const Words& w) {
     sim::SimWatchdog& watchdog = node(word(w, 1)).watchdog();
     if (word(w, 2) == "late-feed") {
@@ -64,8 +64,13 @@ void Player::add_faults() {
       watchdog.set_latency(static_cast<std::int64_t>(number(word(w, 3))));
     } else if (w[2] == "server-down") {
       watchdog.kill_server(span(word(w, 3)));
+    } else if (w[2] == "never-fires") {
+      watchdog.set_hardware(sim::SimWatchdog::Hardware::never_fires);
+    } else if (w[2] == "stuck") {
+      watchdog.stop_counter();
     } else {
-      throw Failure("expected late-feed, latency or server-down, not '{}'", w[2]);
+      throw Failure("expected late-feed, latency, server-down, never-fires or stuck, not '{}'",
+                    w[2]);
     }
   };
   commands_["clock"] = [this](const Words& w) {

@@ -79,6 +79,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"false_slots", &Nemesis::false_slots},
       {"renewer_faults", &Nemesis::renewer_faults},
       {"slow_boot", &Nemesis::slow_boot},
+      {"watchdog_does_not_fire", &Nemesis::watchdog_does_not_fire},
   };
   return kinds;
 }
@@ -225,6 +226,11 @@ void Nemesis::watchdog_server_dies(Prng& prng) {
     node.watchdog().kill_server(between(prng, milliseconds(100), seconds(4)));
 }
 
+// The fault is never repaired, because a reset in software must be as good as any other.
+void Nemesis::watchdog_does_not_fire(Prng& prng) {
+  any_node(prng).watchdog().set_hardware(SimWatchdog::Hardware::fires_as_last_resort);
+}
+
 void Nemesis::storage_slow(Prng& prng) {
   SimNode& node = any_node(prng);
   node.heartbeat().set_delay(between(prng, milliseconds(100), seconds(15)));
@@ -241,7 +247,7 @@ void Nemesis::false_slots(Prng& prng) {
 }
 
 void Nemesis::renewer_faults(Prng& prng) {
-  static constexpr void (SimRenewer::*kSwitches[])(bool) = {
+  static constexpr void (SimRenewer::* kSwitches[])(bool) = {
       &SimRenewer::set_running, &SimRenewer::set_reachable, &SimRenewer::set_port_open};
   SimRenewer& renewer = any_node(prng).renewer();
   const auto set = kSwitches[prng.below(std::size(kSwitches))];

@@ -57,6 +57,7 @@ class Nemesis final : public Actor {
   void freeze_host(Prng& prng);
   void late_watchdog_feed(Prng& prng);  // takes effect when the lease next expires
   void watchdog_server_dies(Prng& prng);
+  void watchdog_does_not_fire(Prng& prng);
   void storage_slow(Prng& prng);
   void false_slots(Prng& prng);     // not shared, forged or replayed
   void renewer_faults(Prng& prng);  // it ends, cannot be reached, or its port is closed

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/model/cluster/watchdog_timing.h"
+
 namespace clusterd::sim {
 
 using std::chrono::microseconds;
@@ -21,11 +23,12 @@ Watchdog* SimWatchdog::connect(Post post) {
 void SimWatchdog::report(const std::string& problem) {
   if (!post_) return;
   post_(WatchdogChanged{counting_, deadline(), request_.lease, timeout_, "sim_wdt", options_.unsafe,
-                        problem, last_reset_, options_.ring});
+                        problem, last_reset_, options_.ring, missed_reset_});
 }
 
 void SimWatchdog::power_cut() {
   counting_ = open_ = server_down_ = false;
+  overdue_.reset();
   ++fed_;
   ++server_;
   request_ = {};
@@ -62,6 +65,7 @@ void SimWatchdog::close() {
   if (server_down_ || !counting_) return;  // a restarted server closes the device
   env_.trace.log([&] { return name_of(host_.id) + "      watchdog is closed"; });
   counting_ = open_ = false;
+  overdue_.reset();
   ++fed_;
   ++server_;
   report();
@@ -84,21 +88,34 @@ void SimWatchdog::kill_server(SimTime away) {
       close();
     } else {
       report();
+      reset_if_overdue();
     }
   });
+}
+
+void SimWatchdog::stop_counter() {
+  hardware_ = Hardware::never_fires;
+  options_.unsafe = "the counter is stuck";
+  report();
 }
 
 void SimWatchdog::check_lease() {
   const bool lives = hooks_.clock() < deadline();
   if (lives) {
+    overdue_ = env_.queue.now() + SimTime(software_reset_delay(timeout_));
     env_.on_host(host_, env_.between(microseconds(1), microseconds(200)), [this, server = server_] {
       if (server == server_) feed();
     });
     const bool last = hooks_.clock() + timeout_ / 4 >= deadline();
     if (last && std::exchange(feeds_late_, false)) {
+      // The wait must also suffice for a driver that allows no reset in software.
+      if (hardware_ == Hardware::sound) overdue_.reset();
       hooks_.freeze();
       env_.queue.at(fires_ - microseconds(100), hooks_.thaw);
     }
+  } else {
+    reset_if_overdue();
+    if (!open_) return;
   }
   env_.on_host(host_, SimTime(timeout_) / 4, [this, server = server_] {
     if (server == server_) check_lease();
@@ -109,15 +126,35 @@ void SimWatchdog::feed() {
   const std::int64_t share = latency_ ? *latency_ : env_.prng.between(0, 1000);
   fires_ = env_.queue.now() + SimTime(timeout_) * (1000 + share) / 1000;
   env_.queue.at(fires_, [this, fed = ++fed_] {
+    if (fed == fed_) expire();
+  });
+}
+
+void SimWatchdog::expire() {
+  if (hardware_ == Hardware::never_fires) return;
+  if (hardware_ == Hardware::sound || !overdue_ || *overdue_ <= env_.queue.now()) return fire();
+  env_.queue.at(*overdue_ + microseconds(1), [this, fed = fed_] {
     if (fed == fed_) fire();
   });
 }
 
+void SimWatchdog::reset_if_overdue() {
+  if (!overdue_ || server_down_ || hooks_.clock() < deadline()) return;
+  if (*overdue_ <= env_.queue.now()) return fire(true);
+  env_.on_host(host_, *overdue_ - env_.queue.now(), [this, due = overdue_] {
+    if (due == overdue_) reset_if_overdue();
+  });
+}
+
 // Runs even while the host is frozen.
-void SimWatchdog::fire() {
+void SimWatchdog::fire(bool in_software) {
+  missed_reset_ = in_software && open_ && hardware_ == Hardware::never_fires;
   last_reset_ = fmt::format("its lease expired at {:.1f} s",
                             static_cast<double>(env_.queue.now().count()) / 1e6);
-  env_.trace.log([&] { return name_of(host_.id) + "      watchdog resets the host"; });
+  env_.trace.log([&] {
+    return name_of(host_.id) +
+           (in_software ? "      is reset in software" : "      watchdog resets the host");
+  });
   hooks_.reset();
 }
 

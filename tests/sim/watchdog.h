@@ -1,8 +1,8 @@
 // Simulates one host's hardware watchdog, and the watchdog server that feeds it for the daemon.
 //
-// The hardware has its own clock. It keeps counting while the host is frozen and always resets the
-// host, but sometimes only at its second expiry. The server freezes with the host, possibly between
-// checking its lease and feeding the device.
+// The hardware has its own clock. It keeps counting while the host is frozen and resets the host,
+// but sometimes only at its second expiry. The server freezes with the host, possibly between
+// checking its lease and feeding the device. If the hardware is broken, the server resets the host.
 #pragma once
 
 #include <functional>
@@ -52,13 +52,26 @@ class SimWatchdog final : public Watchdog {
   // Fixes the delay of the reset after the timeout, in thousandths of it. The default is random.
   void set_latency(std::int64_t thousandths) { latency_ = thousandths; }
 
+  enum class Hardware {
+    sound,
+    never_fires,
+    // Fires only if the host is frozen or has no server when the reset in software is due, because
+    // R20 assumes one of the two resets. The reason file is lost, so the device stays trusted.
+    fires_as_last_resort,
+  };
+  void set_hardware(Hardware hardware) { hardware_ = hardware; }
+  // Stops the hardware's counter, which the server then reports.
+  void stop_counter();
+
  private:
   void report(const std::string& problem = "");
   [[nodiscard]] Instant deadline() const;
   void open();
   void check_lease();
   void feed();
-  void fire();
+  void expire();
+  void reset_if_overdue();
+  void fire(bool in_software = false);
 
   SimEnv& env_;
   SimHost& host_;
@@ -77,6 +90,9 @@ class SimWatchdog final : public Watchdog {
   SimTime fires_{0};  // the time of the reset, unless the device is fed again
   std::optional<std::int64_t> latency_;
   std::string last_reset_;
+  bool missed_reset_ = false;
+  Hardware hardware_ = Hardware::sound;
+  std::optional<SimTime> overdue_;  // the time of the reset in software, unless the device is fed
 };
 
 }  // namespace clusterd::sim

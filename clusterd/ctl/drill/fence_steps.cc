@@ -147,6 +147,7 @@ class FenceSteps {
     for (const std::string& device : method) {
       session_.record_proof({node_, ProvenPart::device, device, failure});
     }
+    tested_watchdog_ = method.empty() && !failure;
     if (method.empty()) {
       session_.record_proof({node_, ProvenPart::watchdog, "", failure, true, confirmed});
     }
@@ -171,6 +172,12 @@ class FenceSteps {
     };
     if (!failure) failure = session_.await_mirrors(has_copy);
     if (!failure) failure = canary_.declare(false);
+    // Only the node itself knows whether it was reset by the hardware or in software.
+    if (!failure && tested_watchdog_) {
+      failure = wait_for_node("online", {}, [](const NodeReport& node) {
+        return Poll{node.watchdog_proof.failure, true};
+      });
+    }
     return failure ? failed(*failure) : passed(notice::drill_node_returned());
   }
 
@@ -197,6 +204,7 @@ class FenceSteps {
   ResetTimes times_;
   bool is_drained_ = false;
   bool had_watchdog_ = false;
+  bool tested_watchdog_ = false;  // the last fence was by the watchdog, and seemed to pass
 };
 
 }  // namespace

@@ -120,6 +120,11 @@ class DrillActions {
     if (is_device && found.proven && !found.failure && !was_fenced_in_drill(state_.nodes.at(*id))) {
       return notice::drill_device_unconfirmed(found.node, found.device);
     }
+    // The node may already have returned, and reported that the drill's reset was in software.
+    const NodeState& node = state_.nodes.at(*id);
+    const bool missed =
+        node.watchdog && node.watchdog->missed_reset && !node.dead.contains(node.watchdog->boot);
+    if (found.part == ProvenPart::watchdog && !found.failure && missed) return std::nullopt;
     NodeProofs& proofs = state_.nodes.at(*id).proofs;
     DrillProof& proof = is_device                       ? proofs.devices[found.device]
                         : found.part == ProvenPart::vms ? proofs.vms

@@ -30,7 +30,10 @@ void report_drills(const ClusterState& state, ClusterTime now, StatusReport& rep
           notice::alarm_device_failed_drill(node.name, device.name, device.proof.failure));
     }
     if (has_failed(node.watchdog_proof)) {
-      alarms.push_back(notice::alarm_watchdog_failed_drill(node.name, node.watchdog_proof.failure));
+      const std::optional<Notice>& failure = node.watchdog_proof.failure;
+      alarms.push_back(failure == notice::watchdog_did_not_fire
+                           ? notice::alarm_watchdog_did_not_fire(node.name)
+                           : notice::alarm_watchdog_failed_drill(node.name, failure));
     }
   }
   if (last && last->failure && !is_explained) {

@@ -31,6 +31,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportWatchdog& body) {
   };
   if (!status.last_reset.empty() && !(known && known->last_reset == status.last_reset)) {
     add_event(notice::watchdog_reset_node(name, status.last_reset));
+    // A drill may just have taken this reset for a proof.
+    if (status.missed_reset) {
+      state.nodes.at(entry.sender).proofs.watchdog = {.failure = notice::watchdog_did_not_fire()};
+    }
   }
   if (status.armed && (!was_armed || longer)) {
     add_event(notice::watchdog_armed(name, status.device, status.lease));

@@ -154,6 +154,12 @@ bool are_last_watchdogs_closing(const ClusterState& state) {
   });
 }
 
+std::optional<Notice> watchdog_failure(const NodeState& node) {
+  const std::optional<Notice>& failure = node.proofs.watchdog.failure;
+  if (!failure || failure == notice::watchdog_did_not_fire) return failure;
+  return notice::watchdog_failed_drill();
+}
+
 bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {
   const auto& watchdog = node.watchdog;
   return watchdog && watchdog->armed && watchdog->boot == node.boot &&
@@ -189,8 +195,7 @@ std::optional<Notice> watchdog_fencing_blocker(const ClusterState& state, const 
   // The watchdog stops while a host is suspended (Linux, drivers/watchdog/iTCO_wdt.c).
   if (node.facts.may_sleep) return notice::watchdog_may_be_suspended(name);
   if (!is_reliable(state, *watchdog)) return notice::watchdog_unsafe(watchdog->unsafe);
-  if (node.proofs.watchdog.failure) return notice::watchdog_failed_drill();
-  return {};
+  return watchdog_failure(node);
 }
 
 bool is_watchdog_expiry_confirmed(const ClusterState& state, NodeId node) {

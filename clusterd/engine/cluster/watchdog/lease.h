@@ -85,6 +85,8 @@ struct LeaseTracker {
 [[nodiscard]] bool has_leaving_member(const ClusterState& state);
 // Returns whether the members that stay still need the leaving ones, to close their watchdogs.
 [[nodiscard]] bool are_last_watchdogs_closing(const ClusterState& state);
+// Returns why the node's watchdog is distrusted until it passes a drill, or nullopt.
+[[nodiscard]] std::optional<Notice> watchdog_failure(const NodeState& node);
 // Returns whether the node's current boot has an armed watchdog that can confirm its death.
 [[nodiscard]] bool has_trusted_watchdog(const ClusterState& state, const NodeState& node);
 // Returns what happens to a node without a working daemon: its VMs run unmonitored, or its watchdog

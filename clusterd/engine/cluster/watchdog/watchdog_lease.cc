@@ -248,6 +248,7 @@ WatchdogStatus WatchdogLease::status(const StepContext& context, bool needed) co
   current.device = device.device;
   current.unsafe = device.unsafe;
   current.last_reset = device.last_reset;
+  current.missed_reset = device.missed_reset;
   current.serial = std::max(lease_.serial, context.self().incarnation.value) + 1;
   return current;
 }

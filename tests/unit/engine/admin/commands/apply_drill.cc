@@ -164,6 +164,26 @@ TEST_CASE_METHOD(DrillCluster, "drill: a watchdog that has failed confirms no de
   CHECK_FALSE(deliver(WatchdogExpired{host("n1")}).rejection);
 }
 
+TEST_CASE_METHOD(DrillCluster, "drill: a reset in software is no proof of the watchdog") {
+  WatchdogStatus returned = *node_state("n1").watchdog;
+  returned.last_reset = "a minute ago";
+  returned.missed_reset = true;
+  const bool reported_first = GENERATE(false, true);
+  if (reported_first) REQUIRE_FALSE(deliver(ReportWatchdog{returned}, n1).rejection);
+  REQUIRE_FALSE(send(RecordProof{"n1", ProvenPart::watchdog}));
+  if (!reported_first) REQUIRE_FALSE(deliver(ReportWatchdog{returned}, n1).rejection);
+  CHECK_FALSE(can_confirm_by_watchdog(state(), n1));
+  CHECK_FALSE(node_state("n1").proofs.watchdog.passed);
+  CHECK(raises(notice::alarm_watchdog_did_not_fire));
+
+  returned.last_reset = "after the repair";
+  returned.missed_reset = false;
+  REQUIRE_FALSE(deliver(ReportWatchdog{returned}, n1).rejection);
+  CHECK_FALSE(can_confirm_by_watchdog(state(), n1));
+  REQUIRE_FALSE(send(RecordProof{"n1", ProvenPart::watchdog}));
+  CHECK(can_confirm_by_watchdog(state(), n1));
+}
+
 TEST_CASE_METHOD(DrillCluster, "drill: the proof of a device ends with its declaration") {
   CHECK(send(RecordProof{"n1", ProvenPart::device, "bmc-n1"}) == notice::drill_device_unconfirmed);
   CHECK(send(RecordProof{"n1", ProvenPart::device, "bmc-n2"}) == notice::drill_device_unknown);
