@@ -10,6 +10,7 @@ import glob
 import os
 import shlex
 import shutil
+import socket
 import subprocess
 import uuid
 
@@ -188,6 +189,9 @@ class Container(Host):
             os.makedirs(os.path.join(self.directory, folder))
         _write_common_files(self.topology, self.disk(""))
         os.makedirs(self.disk(TEST_ROOT))  # hides the machine's watchdogs
+        # The reset in software would reset the machine.
+        write_file(self.disk("/etc/systemd/system/clusterd-watchdog.service.d/lab.conf"),
+                   "[Service]\nBindPaths=\nInaccessiblePaths=-/proc/sysrq-trigger\n")
         # Backups need this device, which systemd-nspawn omits.
         write_file(self.disk("/etc/tmpfiles.d/fuse.conf"), "c /dev/fuse 666 - - - 10:229\n")
         write_file(self.disk("/etc/hostname"), f"{self.name}\n")
@@ -284,10 +288,12 @@ class EmulatedHost(Host):
             f" systemd.machine_id={index:032x}",
             "-drive", f"file={self.directory}/disk.qcow2,if=virtio,cache=unsafe", "-virtfs",
             f"local,path={self.topology.shared_directory},mount_tag=shared,security_model=none",
-            "-device", "virtio-rng-pci", "-device", "i6300esb", *cables, *ports,
-            *self.data_disk.qemu_arguments(),
+            "-device", "virtio-rng-pci", *cables, *ports, *self._hardware(),
             # The host stays off after a reset, which is how a test observes one.
             "-action", "watchdog=reset,reboot=shutdown"]
+
+    def _hardware(self):
+        return ["-device", "i6300esb", *self.data_disk.qemu_arguments()]
 
 
 class LeanHost(EmulatedHost):
@@ -300,10 +306,28 @@ class LeanHost(EmulatedHost):
     _unused_files = UNUSED_FILES
 
 
+class ItcoHost(LeanHost):
+    """A lean host without a data disk, whose watchdog is the iTCO of an ICH9. As on a board with
+    the strap "no reboot", it counts and never resets, and Linux's driver cannot detect that."""
+
+    def halt_watchdog(self):
+        """Stops the counter behind the driver's back, with TCO_TMR_HLT in the port TCO1_CNT."""
+        with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile("rb") as output:
+            monitor.settimeout(60)
+            monitor.connect(f"{self.directory}/monitor")
+            monitor.sendall(b"o /h 0x668 0x800\ni /h 0x668\n")
+            if not any(b"portw[0x0668] = 0x0800" in line for line in output):
+                raise LabError(f"the watchdog of {self.name} was not halted")
+
+    def _hardware(self):
+        return ["-machine", "q35", "-global", "ICH9-LPC.noreboot=on",
+                "-monitor", f"unix:{self.directory}/monitor,server=on,wait=off"]
+
+
 def node_of(topology, name):
     """Returns the node `name`, as an object of the class that the lab's tier uses."""
     return {"namespaces": Node, "containers": Container, "emulated": EmulatedHost,
-            "lean": LeanHost}[topology.tier](topology, name)
+            "lean": LeanHost, "itco": ItcoHost}[topology.tier](topology, name)
 
 
 def prepare(directory, bin_directory, full):

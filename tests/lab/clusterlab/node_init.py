@@ -50,6 +50,9 @@ def mount_all(binds):
             os.makedirs(target, exist_ok=True)
         mount(source, target, None, MS_BIND)
     mount("proc", "/proc", "proc")
+    if os.path.exists("/proc/sysrq-trigger"):  # a write would reset the machine
+        write_file("/run/no-sysrq", "")
+        mount("/run/no-sysrq", "/proc/sysrq-trigger", None, MS_BIND)
     mount("sysfs", "/sys", "sysfs")  # hides the machine's network devices
     if os.path.isdir("/sys/class/watchdog"):
         mount("tmpfs", "/sys/class/watchdog", "tmpfs")
