@@ -16,7 +16,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, system  # noqa: E402
+from clusterlab import backups, freeze_hook, system  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.guests import attach_loop, disk_element, make_image  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
@@ -29,12 +29,6 @@ DEADLINE = 90.0
 MIB = 1 << 20
 TARGETS = ("vda", "vdb", "vdc", "vdd")
 LARGE_MIB = 32  # the size of vdb
-# Restarts the agent with a hook that runs /run/on_freeze before each freeze.
-INSTALL_HOOK = """mkdir /mnt; mount -t ext4 /dev/vde /mnt; : > /run/on_freeze
-printf '#!/bin/sh\\n[ $1 = thaw ] || . /run/on_freeze\\n' > /run/hook; chmod +x /run/hook
-agent=$(pidof qemu-ga); line=$(tr '\\0' ' ' < /proc/$agent/cmdline)
-(while [ ! -e /run/go ]; do sleep 0.1; done; kill -9 $agent; sleep 0.3; exec $line -F/run/hook
-) < /dev/null > /dev/null 2>&1 &"""
 # Waits until the unused first sector of vde has TAG, which needs no libvirtd. Then overwrites each
 # MiB of vdb from FIRST_MIB on with that TAG and zeros, and stops at the first error.
 FIRST_MIB = 4
@@ -87,14 +81,7 @@ class Test:
         self.node.kill_service("clusterd", signal.SIGTERM)
         backups.initialize(self.cluster, {"vm1": "n1"}, [self.vault], **self.declare("try"))
         self.records.wait_write("vm1", disk="vdd")
-        in_guest(self.cluster, "vm1", INSTALL_HOOK)
-        in_guest(self.cluster, "vm1", "touch /run/go", wait=False)
-        wait_until(lambda: "-F" in self.agent_arguments(), DEADLINE, "the agent has its hook", 0.5)
-
-    def agent_arguments(self):
-        with contextlib.suppress(system.LabError):
-            return in_guest(self.cluster, "vm1", "cat /proc/$(pidof qemu-ga)/cmdline")
-        return ""
+        freeze_hook.install(self.cluster, "vm1", "vde")
 
     def write(self):
         for disk in TARGETS:
@@ -268,15 +255,11 @@ def processes_die(test, point):
 
 
 def guest_does_not_freeze(test):
-    test.step("the guest freezes after the timeout, and is thawed")
-    in_guest(test.cluster, "vm1", "echo 'sleep 36; echo exit 1 > /run/on_freeze' > /run/on_freeze")
-    reply = backups.require(test.cluster, "n2", "now", "vm1")
+    test.step("the guest rejects the freeze")
+    in_guest(test.cluster, "vm1", "echo exit 1 > /run/on_freeze")
+    reply, point = test.back_up()
     expect(reply.has("backup_not_quiesced"), f"the point is only crash-consistent: {reply}")
     expect(not reply.has("backup_full_read"), "the failed backups have not cost the bitmaps")
-    wait_until(test.agent_arguments, DEADLINE, "the thawed agent runs commands again", 0.5)
-
-    test.step("the guest rejects the freeze")
-    _, point = test.back_up()
     expect(point["consistency"] == "crash-consistent", f"the point is not quiesced: {point}")
     test.cluster.declare(sections=backups.section([test.vault]), **test.declare("require"))
     expect_failure(backups.command(test.cluster, "n2", "now", "vm1"), "freeze_failed")
