@@ -63,12 +63,13 @@ bool counts_as_dead(const ClusterState& state, const NodeState& node) {
 bool is_device_verified(const NodeState& node, const std::string& device, BootId boot) {
   const auto found = node.device_status.find(device);
   return found != node.device_status.end() && found->second.boot == boot &&
-         found->second.power == Power::on;
+         found->second.power == Power::on && !is_misdirected(found->second.identity);
 }
 
 bool is_off_trusted(const NodeState& node, const std::string& device, BootId boot) {
   const auto found = node.device_status.find(device);
   return found != node.device_status.end() && found->second.boot == boot &&
+         !is_misdirected(found->second.identity) &&
          (found->second.power == Power::on || found->second.history == DeviceHistory::was_on);
 }
 
