@@ -119,7 +119,7 @@ class DomainGenerator {
     add_element(root_, "uuid", {}, hardware_.uuid);
     add_processors_and_memory(size);
     add_firmware();
-    add_features_and_clock();
+    add_features_and_clock(virt_type == "kvm");
     devices_ = add_element(root_, "devices");
     add_disks();
     add_networks();
@@ -188,7 +188,7 @@ class DomainGenerator {
     }
   }
 
-  void add_features_and_clock() {
+  void add_features_and_clock(bool has_kvm) {
     pugi::xml_node features = add_element(root_, "features");
     add_element(features, "acpi");
     add_element(features, "apic");
@@ -212,8 +212,9 @@ class DomainGenerator {
     add_element(hyperv, "relaxed", {{"state", "on"}});
     add_element(hyperv, "vapic", {{"state", "on"}});
     add_element(hyperv, "spinlocks", {{"state", "on"}, {"retries", "8191"}});
-    if (!hardware_.version) return;
     // Without the synthetic timers or an HPET, an idle guest keeps its host busy with the RTC.
+    // Only KVM has them, and QEMU exits if they are missing.
+    if (!hardware_.version || !has_kvm) return;
     for (const char* name : {"vpindex", "synic", "stimer"}) {
       add_element(hyperv, name, {{"state", "on"}});
     }

@@ -228,6 +228,13 @@ const FactSetters& fact_setters() {
          facts.qemu_version = kFaultTolerantQemu - (either(v, "old", "new") ? 1 : 0);
        }},
       {"cpu_models", [](auto& facts, auto& v) { facts.cpu_models = name_set(v); }},
+      {"platform",
+       [](auto& facts, auto& v) {
+         const bool is_old = v == "bookworm";
+         const bool is_new = !is_old && either(v, "backports", "trixie");
+         facts.qemu_version = is_old ? 7'002'000 : is_new ? 11'001'000 : 10'000'000;
+         facts.libvirt_version = is_old ? 9'000'000 : is_new ? 12'009'000 : 11'003'000;
+       }},
       {"cpu_vendor", [](auto& facts, auto& v) { facts.cpu_vendor = v; }},
       {"cpu_features",
        [](auto& facts, auto& v) {

@@ -192,6 +192,12 @@ void SimHypervisor::end(const DispatchStart& request, Outcome outcome, DomainSta
   post(VmOperationEnded{request.op, request.vm, outcome, state, std::move(detail), {}, error});
 }
 
+CoreFlag SimHypervisor::own_core_flag() const {
+  if (facts_.libvirt_version == 0) return CoreFlag::irrelevant;
+  const bool has_flag = facts_.qemu_version >= 10'000'000 && facts_.libvirt_version < 11'010'000;
+  return has_flag ? CoreFlag::present : CoreFlag::absent;
+}
+
 void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
@@ -202,6 +208,7 @@ void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   if (env_.machine_aliases.contains(vm) && !facts_.machines.empty()) {
     guest.machine = *facts_.machines.rbegin();
   }
+  guest.core_flag = own_core_flag();
   if (request != nullptr) env_.world.backups.continue_changes(request->changed_blocks, guest, true);
   env_.world.domain_active(host_, vm, guest);
   host_.domains.at(vm).firmware =
@@ -423,6 +430,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   seen.state = domain->second.state;
   seen.agent = domain->second.agent;
   seen.machine = domain->second.machine;
+  seen.core_flag = domain->second.core_flag;
   if (domain->second.started_by != OpId{}) seen.started_by = domain->second.started_by;
   return seen;
 }

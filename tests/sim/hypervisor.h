@@ -185,6 +185,9 @@ class SimHypervisor final : public Hypervisor {
   void report_blocker(SimTime delay);
   Plan draw_plan();
   void pass_hook(const DispatchStart& request, const Plan& plan, std::uint64_t session);
+  // Returns the flag of a guest that starts here. Only hosts with a version of libvirt give their
+  // guests several cores.
+  [[nodiscard]] CoreFlag own_core_flag() const;
   void appear(VmId vm, OpId op, const DispatchStart* request = nullptr);
   [[nodiscard]] SimDomain with_devices(SimDomain domain, VmId vm, const DispatchStart* request);
   [[nodiscard]] std::optional<ObservedDevices> observe_devices(VmId vm) const;

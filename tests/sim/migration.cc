@@ -68,6 +68,11 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
   if (!machine.empty() && !target.facts_.machines.contains(machine)) {
     return end_copy(request, session, "the target does not support the machine type");
   }
+  const CoreFlag flag = host_.domains.at(request.vm).core_flag;
+  if (flag != CoreFlag::irrelevant && target.facts_.libvirt_version < 11'010'000 &&
+      flag != target.own_core_flag()) {
+    return end_copy(request, session, "guest CPU doesn't match specification");
+  }
   const auto grant = target.host_.grants.find(request.vm);
   const bool granted = grant != target.host_.grants.end() && grant->second == request.op;
   const bool taken =

@@ -49,6 +49,7 @@ struct SimDomain {
   SimQemuHang qemu_hang = SimQemuHang::none;
   SimTime qemu_hang_since{0};  // when `qemu_hang` last changed
   std::string machine{};       // only if the VM is declared with an alias
+  CoreFlag core_flag = CoreFlag::irrelevant;
   bool replicable = false;     // it was started as a primary or a secondary
   std::optional<SimPairLink> link{};
   std::set<std::string> cpu_features{};  // of the host on which it started, for host-model

@@ -42,6 +42,7 @@
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/notices/hardware.h"
 #include "clusterd/notices/keys.h"
 #include "clusterd/notices/mirror_doctor.h"
 #include "clusterd/notices/pairing.h"
@@ -390,7 +391,8 @@ void examine_guest_hardware(const Options& options, const std::string& node, Che
     if (one.node == node && one.reason &&
         names_any(*one.reason, notice::excluded_other_cpu_vendor, notice::excluded_other_processor,
                   notice::excluded_running_cpu_features, notice::excluded_cpu_pool,
-                  notice::excluded_machine_type)) {
+                  notice::excluded_machine_type, notice::excluded_core_flag_added,
+                  notice::excluded_core_flag_missing)) {
       checks.add("migration", CheckResult::warning,
                  notice::doctor_migration_vm_stays(one.vm, node, *one.reason));
     }

@@ -358,7 +358,10 @@ class Projection {
     vm.next_cause = Cause::desired;
     vm.restart_requested = false;
     vm.migration = MigrationState{};
-    if (kind == ActionKind::start) vm.definition.machine.clear();
+    if (kind == ActionKind::start) {
+      vm.definition.machine.clear();
+      vm.definition.core_flag = CoreFlag::irrelevant;
+    }
     note(id, kind, node);
   }
 

@@ -60,13 +60,30 @@ vms:
     cpu: host-passthrough
     firmware: uefi
     isos: [/srv/vms/live.iso]
+  second:
+    hardware_version: 2
+    memory: 1GiB
+    disks: { vda: { size: 1GiB, storage: nfs } }
+  imported:
+    hardware_version: 2
+    memory: 8GiB
+    vcpus: 4
+    max_memory: 1TiB
+    cpu: EPYC
+    cpu_features: [ibpb, -rdseed]
+    os: windows
+    time_zone: Europe/Berlin
+    disks: { vda: { size: 1GiB, storage: nfs }, vdb: { size: 1GiB, storage: nfs, bus: scsi } }
+    isos: [/srv/vms/rescue.iso]
+    boot: [cdrom, vdb]
+    networks: { eth0: { bridge: br0, model: e1000e } }
 )";
 
 TEST_CASE("formats: the generated XML of a VM never changes") {
   config::LoadedDeclarations loaded = config::parse_declarations("text", kDeclarations);
   REQUIRE(loaded.errors.empty());
   Declarations& files = loaded.declarations;
-  REQUIRE(config::generate_domains(files, {}, {}).empty());
+  REQUIRE(config::generate_domains(files, {}, {.hardware_version = 1}).empty());
   SampleLines lines;
   for (const auto& [name, vm] : files.vms) {
     std::istringstream xml(files.domain_xml.at(vm.domain.xml).text());

@@ -121,6 +121,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
   }
   if (is_active(body.state)) vm.awaiting.clear();
   if (!body.machine.empty()) vm.definition.machine = body.machine;
+  if (body.core_flag) vm.definition.core_flag = *body.core_flag;
   ObservedState observed{body.state,  body.agent,         {},
                          body.health, body.health_reason, body.passed_checks};
   observed.migrating_out =

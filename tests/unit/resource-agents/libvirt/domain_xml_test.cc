@@ -146,6 +146,19 @@ TEST_CASE("domain xml: the agent's channel counts only when the guest has opened
   CHECK_FALSE(read_domain_facts(channel("disconnected")).agent_connected);
 }
 
+TEST_CASE("domain xml: the core flag matters only for an enforced CPU with several cores") {
+  const auto flag_of = [](const std::string& check, const std::string& inside) {
+    return read_domain_facts(domain("<cpu check='" + check + "'>" + inside + "</cpu>")).core_flag;
+  };
+  const std::string cores = "<topology sockets='1' dies='1' cores='16' threads='1'/>";
+  CHECK(flag_of("full", cores) == CoreFlag::absent);
+  CHECK(flag_of("full", "<topology sockets='8' cores='1' threads='2'/>") == CoreFlag::absent);
+  CHECK(flag_of("full", cores + "<feature policy='disable' name='ht'/>") == CoreFlag::absent);
+  CHECK(flag_of("full", cores + "<feature policy='require' name='ht'/>") == CoreFlag::present);
+  CHECK(flag_of("none", cores) == CoreFlag::irrelevant);
+  CHECK(flag_of("full", "<topology sockets='16' cores='1' threads='1'/>") == CoreFlag::irrelevant);
+}
+
 TEST_CASE("domain xml: disks are listed by their target names") {
   const auto facts = read_domain_facts(
       domain("<devices><disk type='file'><target dev='vda' bus='virtio'/></disk>"

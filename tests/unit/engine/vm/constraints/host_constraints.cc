@@ -3,6 +3,7 @@
 #include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
+#include "clusterd/notices/hardware.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
@@ -44,6 +45,19 @@ TEST_CASE("constraints: an exclusive node accepts only VMs that allow it") {
   CHECK_FALSE(host.exclusion());
   rules.avoid = {"n1"};
   CHECK(host.exclusion() == notice::excluded_avoid);
+}
+
+TEST_CASE("constraints: a VM of hardware version 2 starts only where its memory has addresses") {
+  OneHost host;
+  host.cluster.declaration("a").hardware.max_memory = 1ULL << 40;
+  host.facts().address_bits = 39;
+  CHECK_FALSE(host.exclusion());
+  host.cluster.declaration("a").hardware.version = 2;
+  CHECK(host.exclusion() == notice::excluded_address_bits(39U, 42U));
+  for (const std::uint32_t bits : {0U, 42U}) {
+    host.facts().address_bits = bits;
+    CHECK_FALSE(host.exclusion());
+  }
 }
 
 TEST_CASE("constraints: a VM starts only where its machine type exists") {
