@@ -82,7 +82,8 @@ install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automat
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS
   PATTERN generate.py EXCLUDE PATTERN backup-server EXCLUDE)
 install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/setup/mirror-filter
-  etc/setup/nfs-owner etc/examples/migration-certificates DESTINATION share/clusterd)
+  etc/setup/nfs-owner etc/setup/guest-disks
+  etc/examples/migration-certificates DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(CODE "
   execute_process(COMMAND \"${packaging}/install-docs\"

@@ -319,6 +319,16 @@ class Validator {
     at_most(q.definitions.size(), kMaxAskedDefinitions, "definitions");
     at_most(q.images.size(), kMaxAskedImages, "images");
     at_most(q.storages.size(), kMaxStoragePools, "storages");
+    at_most(q.devices.size(), kMaxAskedDevices, "devices");
+  }
+  void rules(const DeviceAnswer& a) { text(a.use, kDeviceDetailLimit); }
+  void rules(const DeviceGuard& g) {
+    text(g.problem, kDeviceDetailLimit);
+    at_most(g.used.size(), kMaxUsedDevices, "used");
+    for (const auto& [device, use] : g.used) {
+      text(device, kDeviceDetailLimit);
+      text(use, kDeviceDetailLimit);
+    }
   }
   void rules(const NeedAnswer& a) { text(a.detail, kNeedDetail); }
   void rules(const ImageAnswer& a) { text(a.detail, kVolumeDetailLimit); }

@@ -19,6 +19,9 @@ struct NodeFacts {
 // Returns the key of an image in Questions and Answers.
 [[nodiscard]] Digest image_key(const VolumeOrder& order);
 
+// Returns whether a node has reported an active domain with this name.
+[[nodiscard]] bool is_running_domain(const InquiryReport& report, const std::string& name);
+
 // Returns why a question that was asked has no answer from this node.
 [[nodiscard]] Notice why_unanswered(const InquiryReport& report, const std::string& node);
 

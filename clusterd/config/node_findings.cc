@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/config/device_findings.h"
 #include "clusterd/config/image_findings.h"
 #include "clusterd/config/nat_networks.h"
 #include "clusterd/config/new_needs.h"
@@ -129,10 +130,7 @@ class NeedReview {
 
   // A domain that is about to be adopted must not be rejected.
   [[nodiscard]] bool runs(const std::string& vm) const {
-    return std::ranges::any_of(facts_.report.nodes, [&](const auto& node) {
-      const auto domain = node.second.domains.find(vm);
-      return domain != node.second.domains.end() && domain->second.active;
-    });
+    return is_running_domain(facts_.report, vm);
   }
 
   // Returns nullopt, and notes that, if the node has no definite answer.
@@ -253,6 +251,7 @@ Questions node_questions(const ApplyConfiguration& request, const Configuration&
       questions.images[image_key(order)] = {order.content.image, order.format};
     }
   }
+  questions.devices = device_questions(stored, next);
   return questions;
 }
 
@@ -270,6 +269,7 @@ NodeFindings node_findings(const ApplyConfiguration& request, const Configuratio
   };
   const auto uses_nat = [&](const std::string& network) { return answered_nat(facts, network); };
   for (const auto& [name, own] : needs) append(check_nat_networks(request.upsert, name, uses_nat));
+  append(device_findings(stored, next, facts, restores));
   append(image_findings(next, orders, kept, facts));
   return result;
 }

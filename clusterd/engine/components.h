@@ -53,6 +53,7 @@
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 #include "clusterd/engine/vm/reconfigure/reconfigure_executor.h"
 #include "clusterd/engine/vm/resources/resource_manager.h"
+#include "clusterd/engine/vm/volumes/guard_monitor.h"
 #include "clusterd/engine/vm/volumes/pool_monitor.h"
 #include "clusterd/engine/vm/volumes/volume_executor.h"
 #include "clusterd/engine/vm/volumes/volume_surveyor.h"
@@ -103,6 +104,7 @@ struct Components {
   VolumeExecutor volumes;
   PoolMonitor pools;
   VolumeSurveyor surveyor;
+  GuardMonitor guest_devices;
   SatelliteMonitor satellites;  // only on a voter
   Follower follower;            // only on a satellite
   PairExecutor pairs{domains};
@@ -122,7 +124,8 @@ struct Components {
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
                   s.blocked_libvirt, s.store_probe, s.volumes, s.pools, s.satellites, s.follower,
-                  s.pairs, s.censuses, s.nfs, s.inquirer, s.respondent, s.surveyor);
+                  s.pairs, s.censuses, s.nfs, s.inquirer, s.respondent, s.surveyor,
+                  s.guest_devices);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

@@ -26,6 +26,7 @@ bool concerns_domains(const Event& event) {
          !std::holds_alternative<VolumeJobProgressed>(event) &&
          !std::holds_alternative<PoolChecked>(event) && !std::holds_alternative<Inspected>(event) &&
          !std::holds_alternative<VolumesSurveyed>(event) &&
+         !std::holds_alternative<DevicesGuarded>(event) &&
          !std::holds_alternative<SatellitesProbed>(event) &&
          !std::holds_alternative<SatellitesConnected>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
@@ -142,6 +143,7 @@ class Controller::Impl final : public StepContext, public Components {
     pairs.reconcile(*this);
     resources.reconcile(*this, migrations.exiting());
     mirrors.reconcile(*this, migrations.exiting());
+    guest_devices.reconcile(*this);  // before a job writes to one of them (V18)
     volumes.reconcile(*this, cleanup.is_active());
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
     if (is_voter()) {
@@ -230,6 +232,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const PoolChecked& event) { pools.on(event); }
   void on(const Inspected& event) { respondent.on(*this, event); }
   void on(const VolumesSurveyed& event) { surveyor.on(event); }
+  void on(const DevicesGuarded& event) { guest_devices.on(event); }
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
   void on(const DisksRead& event) { backups.on(*this, event); }
   void on(const GuestThawed& event) { backups.on(*this, event); }

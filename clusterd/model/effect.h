@@ -48,8 +48,8 @@ struct EffectTypes {
       RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
-      CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary,
-      SaveDiagnostics, WatchNfsClient, ReleaseNfsOwner, TakeCensus, Inspect, SurveyVolumes>;
+      CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary, SaveDiagnostics,
+      WatchNfsClient, ReleaseNfsOwner, TakeCensus, Inspect, SurveyVolumes, GuardDevices>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

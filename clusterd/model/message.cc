@@ -165,6 +165,7 @@ auto backups() {
 auto volumes(const DedupKey& by_type) {
   return overloaded{
       [by_type](const VolumesSurveyed&) { return row(all_nodes, logged, by_type, kAny); },
+      [by_type](const DevicesGuarded&) { return row(all_nodes, logged, by_type, kAny); },
       [](const VolumeCommandEntry& b) { return by_operator(b.command); },
       [](const StartVolumeJob& b) {
         return row(only_voters, awaited, of_operation(volume_intent, b.job), kAny);

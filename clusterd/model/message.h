@@ -67,7 +67,7 @@ struct BodyTypes {
       AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry, AddSatellites,
       AttachSatellite, DetachSatellite, ReportSatellites, AddSecondary, VoidSecondary, TakeOver,
       ReportPair, ReportGuest, ReportNfsClient, NfsOwnerReleased, ReportCensus, PutQuestions,
-      ShareAnswers, VolumesSurveyed, ExtendMigration>;
+      ShareAnswers, VolumesSurveyed, ExtendMigration, DevicesGuarded>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -69,6 +69,10 @@ CLUSTERD_NOTICE(mirror_volume_exchanged, (mirror, node),
 CLUSTERD_NOTICE(mirror_volume_too_small, (mirror, node, capacity, size),
                 "the volume of {mirror} on {node} holds {capacity}, but the mirror needs {size}. "
                 "Enlarge the volume");
+CLUSTERD_NOTICE(mirror_sectors_differ, (mirror, node, size, peer, peer_size),
+                "the disk for {mirror} has {size}-byte sectors on {node}, but {peer_size}-byte "
+                "sectors on {peer}, so DRBD can lose writes. Use disks with the same logical "
+                "sector size");
 CLUSTERD_NOTICE(
     mirror_promoted_by_hand, (mirror, node),
     "the copy of {mirror} on {node} is primary, although clusterd has not assigned that "

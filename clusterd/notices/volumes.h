@@ -120,4 +120,16 @@ CLUSTERD_NOTICE(storage_unchecked_from, (storage, nodes),
 CLUSTERD_NOTICE(storage_none_declared, (),
                 "No storage is declared. See the section `storage` in the configuration reference");
 
+// The use of a guest's block device by a host. `use` lists volumes, arrays and mount points.
+CLUSTERD_NOTICE(alarm_host_uses_disk, (node, device, use),
+                "{node} uses the content of the guest disk {device} ({use}), and can corrupt it. "
+                "Stop the VM, and then release the disk on {node} with `umount`, `vgchange -an` or "
+                "`mdadm --stop`");
+CLUSTERD_NOTICE(alarm_disks_unguarded, (node, problem),
+                "{node} may activate the volume groups inside the disks of guests: {problem}");
+CLUSTERD_NOTICE(plan_host_uses_disk, (node, device, use),
+                "{node} uses the content of {device} ({use}), so no guest may write to it. If "
+                "this is the right device, release it there with `umount`, `vgchange -an` or "
+                "`mdadm --stop`");
+
 }  // namespace clusterd::notice

@@ -43,6 +43,11 @@ Descriptor open_image(const std::string& path) {
 
 std::optional<ImageHeader> read_image_header(const Descriptor& file) {
   std::string bytes(kUsualHeaderSize, '\0');
+  // A device keeps its page cache while a partition map holds it, whatever other hosts write.
+  struct stat status{};
+  if (::fstat(file.get(), &status) == 0 && S_ISBLK(status.st_mode)) {
+    ::posix_fadvise(file.get(), 0, 2 * kLargestCluster, POSIX_FADV_DONTNEED);
+  }
   const auto read = [&] { return ::pread(file.get(), bytes.data(), bytes.size(), 0) >= 0; };
   if (!read()) return std::nullopt;
   ImageHeader header;

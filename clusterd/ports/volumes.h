@@ -9,8 +9,8 @@
 
 namespace clusterd {
 
-using VolumeEvent =
-    std::variant<VolumeJobProgressed, VolumeJobEnded, PoolChecked, Inspected, VolumesSurveyed>;
+using VolumeEvent = std::variant<VolumeJobProgressed, VolumeJobEnded, PoolChecked, Inspected,
+                                 VolumesSurveyed, DevicesGuarded>;
 
 class Volumes {
  public:
@@ -29,6 +29,9 @@ class Volumes {
   // Changes nothing. Posts exactly one Inspected, which takes as long as a storage or libvirt
   // hangs.
   virtual void inspect(const Inspect& request) = 0;
+  // Keeps the host from activating the content of the devices, also in later boots. A job that is
+  // run afterwards waits for that. Deactivates nothing. Posts one DevicesGuarded.
+  virtual void guard(const GuardDevices& request) = 0;
 };
 
 }  // namespace clusterd

@@ -471,6 +471,9 @@ void Driver::execute(const CancelVolumeJob& effect) {
 void Driver::execute(const SurveyVolumes& effect) {
   if (ports_.volumes != nullptr) ports_.volumes->survey(effect);
 }
+void Driver::execute(const GuardDevices& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->guard(effect);
+}
 void Driver::execute(const CheckPool& effect) {
   if (ports_.volumes != nullptr) ports_.volumes->check(effect);
 }

@@ -248,6 +248,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const CancelVolumeJob& effect);
   void execute(const CheckPool& effect);
   void execute(const SurveyVolumes& effect);
+  void execute(const GuardDevices& effect);
   void execute(const Inspect& effect);
   void execute(const RunBackupJob& effect);
   void execute(const CancelBackupJob& effect);

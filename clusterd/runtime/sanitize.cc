@@ -49,8 +49,20 @@ void sanitize(std::set<std::string>& names) {
   names = std::move(clean);
 }
 
+void sanitize(DeviceGuard& guard) {
+  DeviceGuard clean{sanitize_line(guard.problem, kDeviceDetailLimit)};
+  for (const auto& [device, use] : guard.used) {
+    if (clean.used.size() == kMaxUsedDevices) break;
+    clean.used[sanitize_line(device, kDeviceDetailLimit)] = sanitize_line(use, kDeviceDetailLimit);
+  }
+  guard = std::move(clean);
+}
+
 // A truncated list would wrongly indicate that the other volumes do not exist.
 void sanitize(Answers& answers) {
+  for (auto& [name, device] : answers.devices) {
+    device.use = sanitize_line(device.use, kDeviceDetailLimit);
+  }
   for (auto& [key, image] : answers.images) {
     image.detail = sanitize_line(image.detail, kVolumeDetailLimit);
   }
@@ -308,6 +320,9 @@ void sanitize(Event& event) {
           [](VolumeJobProgressed& e) { e.percent = std::min(e.percent, 100U); },
           [](VolumeJobEnded& e) { e.detail = sanitize_line(e.detail, kVolumeDetailLimit); },
           [](VolumesSurveyed& e) { sanitize(e.survey); },
+          [](DevicesGuarded& e) {
+            if (e.guard) sanitize(*e.guard);
+          },
           [](PoolChecked& e) {
             e.access.problem = sanitize_line(e.access.problem, kVolumeDetailLimit);
           },

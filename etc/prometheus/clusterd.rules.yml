@@ -400,6 +400,13 @@ groups:
           summary: "A disk lock delays the recovery of VM {{ $labels.vm }} ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterddisklockproblem
 
+      - alert: ClusterdHostUsesGuestDisk
+        expr: clusterd:alarm{runbook="HostUsesGuestDisk"}
+        for: 15s
+        annotations:
+          summary: "Node {{ $labels.node }} can corrupt the disk of a guest ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterdhostusesguestdisk
+
       - alert: ClusterdVmBootOverdue
         expr: clusterd:alarm{runbook="VmBootOverdue"}
         for: 1m

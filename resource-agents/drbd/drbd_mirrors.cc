@@ -75,6 +75,7 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
     facts.capacity = inspection.capacity;
     facts.problem = inspection.problem;
     facts.reads = inspection.reads;
+    facts.sector_size = inspection.sector_size;
     facts.hung = inspection.hung && facts.disk > MirrorDisk::diskless;
   }
   return facts;

@@ -162,7 +162,9 @@ Inspection LocalCopy::inspect() {
   if (probe_) found.reads = std::min(probe_->data.reads(), probe_->metadata.reads());
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
-  if (found.volume == MirrorVolume::absent) return found;
+  const bool is_absent = found.volume == MirrorVolume::absent;
+  found.sector_size = is_absent ? group_sector_size_ : volume_->sector_size();
+  if (is_absent) return found;
   if (const auto capacity = examined_ ? volume_->capacity() : examined_.error(); capacity) {
     found.capacity = capacity.value();
     // The operator may have withdrawn a growth.
@@ -196,6 +198,9 @@ Status LocalCopy::examine_volume(bool is_attached) {
     was_in_service_ = false;
     if (Clock::now() >= examine_at_) {
       examined_ = examine_detached();
+      if (examined_ && examined_.value() == MirrorVolume::absent) {
+        group_sector_size_ = sector_size_of_group(setup_.local.volume_group);
+      }
       examine_at_ = Clock::now() + kRetryInterval;
       volume_id_.reset();
     }

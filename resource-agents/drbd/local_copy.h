@@ -29,6 +29,7 @@ struct Inspection {
   bool hung = false;
   std::optional<Duration> stamp_age{};
   std::uint64_t reads = 0;
+  std::uint32_t sector_size = 0;
 
   friend bool operator==(const Inspection&, const Inspection&) = default;
 };
@@ -108,6 +109,7 @@ class LocalCopy {
   std::optional<CopyVolume> volume_;
   // These results need a program or a read of the disk, so they are kept for a while.
   Result<MirrorVolume> examined_ = MirrorVolume::unknown;
+  std::uint32_t group_sector_size_ = 0;  // determined while the volume is absent
   std::optional<VolumeId> volume_id_;
   std::optional<Duration> stamp_age_;  // determined with `volume_id_`
   bool was_in_service_ = false;        // connected or primary since the disk was attached

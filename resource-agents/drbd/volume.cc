@@ -15,6 +15,7 @@
 #include <sstream>
 
 #include "clusterd/base/units.h"
+#include "clusterd/os/block_devices.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/drbd/proc_status.h"
 #include "resource-agents/drbd/programs.h"
@@ -132,11 +133,12 @@ Result<std::optional<Superblock>> read_superblock(const BackingDevices& devices)
   return std::optional<Superblock>();
 }
 
-// Returns the rows of lvs, without LVM's warnings. The first column must be one path, and any
+// Returns the rows of a report, without LVM's warnings. The first column must be one path, and any
 // others follow after commas.
-Result<std::set<std::string>> query_paths(const std::string& columns, const std::string& subject) {
+Result<std::set<std::string>> query_paths(const std::string& columns, const std::string& subject,
+                                          const std::string& report = "lvs") {
   const auto output =
-      run_program({"lvm", "lvs", kLvmSettings, "--reportformat=basic", "--noheadings",
+      run_program({"lvm", report, kLvmSettings, "--reportformat=basic", "--noheadings",
                    "--separator=,", "--options=" + columns, subject});
   if (!output) return output.error();
   std::set<std::string> paths;
@@ -161,6 +163,16 @@ Result<std::set<std::string>> mirrors_with_volumes() {
     }
   }
   return mirrors;
+}
+
+std::uint32_t sector_size_of_group(const std::string& group) {
+  const auto disks = query_paths("pv_name", group, "vgs");
+  if (!disks) return 0;  // the copy then reports the same failure of LVM
+  std::set<std::uint32_t> sizes;
+  for (const std::string& path : disks.value()) {
+    if (const auto disk = BlockDevice::at(path)) sizes.insert(disk->sector_size());
+  }
+  return sizes.size() == 1 ? *sizes.begin() : 0;
 }
 
 BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end) {
@@ -212,6 +224,11 @@ Result<std::uint64_t> CopyVolume::capacity() const {
   if (!size || (group_.empty() && !devices_.is_internal())) return size;
   const std::uint64_t aligned = size.value() / kSuperblock * kSuperblock;
   return aligned - std::min(aligned, group_.empty() ? metadata_size(size.value()) : kStampSize);
+}
+
+std::uint32_t CopyVolume::sector_size() const {
+  const auto device = BlockDevice::at(devices_.data);
+  return device ? device->sector_size() : 0;
 }
 
 // The bitmap follows the superblock and the activity log, and grows with the data.

@@ -26,6 +26,10 @@ struct BackingDevices {
 // Fails if LVM does.
 [[nodiscard]] Result<std::set<std::string>> mirrors_with_volumes();
 
+// Returns the logical sector size in bytes of the disks of a volume group. Returns 0 if they differ
+// in it, or if LVM does not list them.
+[[nodiscard]] std::uint32_t sector_size_of_group(const std::string& group);
+
 // Returns the paths of a copy's devices on its node, whether or not they exist.
 [[nodiscard]] BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end);
 
@@ -44,6 +48,9 @@ class CopyVolume {
   // Returns the bytes of data that the devices can hold, which is also the offset of the data
   // volume's stamp. It does not read them.
   [[nodiscard]] Result<std::uint64_t> capacity() const;
+  // Returns the logical sector size of the data volume in bytes, or 0 if it is missing. It does not
+  // open the device.
+  [[nodiscard]] std::uint32_t sector_size() const;
   // Returns the bytes that the DRBD device has or last had, or 0 if it has never had a size. Fails
   // if the metadata device is unreadable.
   [[nodiscard]] Result<std::uint64_t> used_size() const;

@@ -11,6 +11,7 @@
 #include <cstring>
 #include <sstream>
 
+#include "clusterd/os/block_devices.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/block/image/destination.h"
 #include "resource-agents/drbd/programs.h"
@@ -50,9 +51,9 @@ Result<std::uint64_t> device_size(const Descriptor& device, const std::string& p
 
 class DeviceVolume final : public VolumeStore {
  public:
-  DeviceVolume(const block::JobContext& context, block::DiskImage image, Descriptor device,
+  DeviceVolume(const block::JobContext& context, block::DiskImage image, ClaimedDevice claimed,
                std::uint64_t size)
-      : context_(context), image_(std::move(image)), device_(std::move(device)), size_(size) {}
+      : context_(context), image_(std::move(image)), claimed_(std::move(claimed)), size_(size) {}
 
   // The mark goes last, so that an interruption leaves no unmarked data.
   Status discard_partial() override {
@@ -129,21 +130,22 @@ class DeviceVolume final : public VolumeStore {
 
   const block::JobContext& context_;
   const block::DiskImage image_;
-  const Descriptor device_;
+  const ClaimedDevice claimed_;
+  const Descriptor& device_ = claimed_.device;
   const std::uint64_t size_;
 };
 
 }  // namespace
 
-// The exclusive open fails if this host has mounted the device, or if it is one path of a multipath
-// device. Direct I/O sees what other hosts have written.
+// Direct I/O sees what other hosts have written.
 OpenedStore open_device_store(const block::JobContext& context, block::DiskImage image) {
-  Descriptor device(::open(image.path.c_str(), O_RDWR | O_EXCL | O_DIRECT | O_CLOEXEC));
-  const auto size = device_size(device, image.path);
+  auto claimed = claim_device(image.path, O_RDWR | O_DIRECT);
+  if (!claimed) return claimed.error();
+  const auto size = device_size(claimed.value().device, image.path);
   if (!size) return size.error();
   if (size.value() < kExaminedBytes) return Error{image.path + " is smaller than 1 MiB"};
-  return OpenedStore(
-      std::make_unique<DeviceVolume>(context, std::move(image), std::move(device), size.value()));
+  return OpenedStore(std::make_unique<DeviceVolume>(context, std::move(image),
+                                                    std::move(claimed).value(), size.value()));
 }
 
 Result<FreeSpace> measure_luns(const CheckPool& request) {

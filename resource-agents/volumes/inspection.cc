@@ -5,8 +5,10 @@
 #include <filesystem>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/domain/domain.h"
 #include "resource-agents/drbd/volume.h"
+#include "resource-agents/volumes/host_use.h"
 #include "resource-agents/volumes/image_check.h"
 #include "resource-agents/volumes/stores.h"
 
@@ -36,6 +38,13 @@ StorageAnswer list_storage(libvirt::Session& session, const StoragePool& pool) {
                      : pool.mirrors ? drbd::mirrors_with_volumes()
                                     : list_volume_files(session, pool);
   return names ? StorageAnswer{"", names.value()} : StorageAnswer{names.error().message};
+}
+
+DeviceAnswer examine_device(const std::string& name, const MountedDevices& mounted) {
+  if (is_name(name)) return {drbd::sector_size_of_group(name)};
+  const auto device = BlockDevice::at(name);
+  if (!device) return {};
+  return {device->sector_size(), find_host_use(*device, mounted).description};
 }
 
 // Returns false unless `found` is complete.
@@ -77,6 +86,10 @@ Answers inspect_host(block::JobRunner& runner, libvirt::Session& session,
   }
   for (const auto& [name, storage] : questions.storages) {
     if (storage.pool.luns.empty()) answers.storages[name] = list_storage(session, storage.pool);
+  }
+  const auto mounted = questions.devices.empty() ? MountedDevices{} : read_mounted_devices();
+  for (const std::string& name : questions.devices) {
+    answers.devices[name] = examine_device(name, mounted);
   }
   if (!questions.domains.empty()) {
     answers.has_all_domains = find_named_domains(session, questions.domains, answers.domains);

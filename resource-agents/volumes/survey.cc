@@ -54,7 +54,7 @@ class StorageSurvey {
       finder.add_volume(volume, path_of_volume(request_.pools.at(volume.storage), volume.name));
     }
     for (const auto& [source, disk] : request_.disks) {
-      const auto path = path_of_disk(source);
+      const auto path = path_of_disk(session_, source);
       const auto unread =
           path ? finder.add_disk(source, path.value(), disk.has_header) : path.error().message;
       if (unread && disk.required) survey.unread[source] = *unread;
@@ -121,18 +121,6 @@ class StorageSurvey {
     return ok_status();
   }
 
-  Result<std::string> path_of_disk(const std::string& source) {
-    constexpr std::string_view kPoolVolume = "volume:";
-    constexpr Duration kConnectTimeout{10000};
-    if (!source.starts_with(kPoolVolume)) return source;
-    const Status connected = session_.ensure(libvirt::Clock::now() + kConnectTimeout);
-    if (!connected) return connected.error();
-    const std::string name = source.substr(kPoolVolume.size());
-    const std::size_t slash = name.find('/');
-    return libvirt::volume_path(session_.connection(), name.substr(0, slash),
-                                name.substr(slash + 1));
-  }
-
   libvirt::Session& session_;
   const SurveyVolumes& request_;
   VolumesSurveyed result_;
@@ -141,6 +129,16 @@ class StorageSurvey {
 };
 
 }  // namespace
+
+Result<std::string> path_of_disk(libvirt::Session& session, const std::string& source) {
+  constexpr Duration kConnectTimeout{10000};
+  if (!source.starts_with(kPoolVolumePrefix)) return source;
+  const Status connected = session.ensure(libvirt::Clock::now() + kConnectTimeout);
+  if (!connected) return connected.error();
+  const std::string name = source.substr(std::string_view(kPoolVolumePrefix).size());
+  const std::size_t slash = name.find('/');
+  return libvirt::volume_path(session.connection(), name.substr(0, slash), name.substr(slash + 1));
+}
 
 VolumesSurveyed survey_volumes(libvirt::Session& session, const SurveyVolumes& request) {
   return StorageSurvey(session, request).run();

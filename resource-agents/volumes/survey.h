@@ -13,4 +13,8 @@ namespace clusterd::volumes {
 // Fails if the survey finds that anything needs its one volume, or cannot exclude that.
 [[nodiscard]] Status check_unneeded(libvirt::Session& session, SurveyVolumes request);
 
+// Returns `source`, or the path of the libvirt volume that it names. Fails if libvirt does.
+[[nodiscard]] Result<std::string> path_of_disk(libvirt::Session& session,
+                                               const std::string& source);
+
 }  // namespace clusterd::volumes

@@ -1,5 +1,6 @@
 #include "resource-agents/volumes/volume_adapter.h"
 
+#include <tuple>
 #include <utility>
 
 #include "resource-agents/volumes/inspection.h"
@@ -27,7 +28,11 @@ void VolumeAdapter::run(const RunVolumeJob& request) {
   const auto unstarted = [op = request.op](const Error& error) {
     return VolumeJobEnded{op, VolumeOutcome::unable, 0, error.message};
   };
-  const Status started = runner_->start([=, &runner = *runner_](libvirt::Session& session) {
+  const Status started = runner_->start([=, &runner = *runner_,
+                                         guard = guard_](libvirt::Session& session) {
+    // V18: udev examines a device when its writer closes it. The engine receives the findings
+    // with its own request.
+    if (!request.pool.luns.empty()) std::ignore = guard->enforce(session);
     VolumeJobEnded result;
     const auto work = [&](block::JobContext& context) {
       context.progress = [&, shown = 0U](std::uint64_t done, std::uint64_t total) mutable {
@@ -56,6 +61,16 @@ void VolumeAdapter::inspect(const Inspect& request) {
     post(Inspected{request.id, inspect_host(runner, session, request.questions)});
   });
   if (!started) post(Inspected{request.id});  // the questions then count as not checked
+}
+
+void VolumeAdapter::guard(const GuardDevices& request) {
+  guard_->set_devices(request.devices);
+  const auto post = poster_for(*runner_, sink_);
+  const Status started = runner_->start([=, guard = guard_](libvirt::Session& session) {
+    post(guard->enforce(session));
+    guard->refresh_initramfs();
+  });
+  if (!started) post(DevicesGuarded{DeviceGuard{started.error().message}});
 }
 
 void VolumeAdapter::survey(const SurveyVolumes& request) {

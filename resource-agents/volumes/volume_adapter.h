@@ -8,6 +8,7 @@
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/volumes.h"
 #include "resource-agents/block/job/job_runner.h"
+#include "resource-agents/volumes/host_guard.h"
 
 namespace clusterd::volumes {
 
@@ -26,11 +27,13 @@ class VolumeAdapter final : public Volumes {
   void check(const CheckPool& request) override;
   void survey(const SurveyVolumes& request) override;
   void inspect(const Inspect& request) override;
+  void guard(const GuardDevices& request) override;
 
  private:
   std::shared_ptr<block::JobRunner> runner_;
   Sink<VolumeEvent>& sink_;
   std::map<OpId, std::weak_ptr<std::atomic<bool>>> cancellations_;
+  std::shared_ptr<HostGuard> guard_ = std::make_shared<HostGuard>();
 };
 
 }  // namespace clusterd::volumes

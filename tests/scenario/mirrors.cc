@@ -77,6 +77,12 @@ void Player::add_mirrors() {
     }
     world().set_failed(w[1], host, either(w[3], "fails", "returns"));
   };
+  commands_["sectors"] = [=, this](const Words& w) {
+    const NodeId host = node(word(w, 1)).id();
+    world().faults.large_sectors.erase(host);
+    if (either(word(w, 2), "4096", "512")) world().faults.large_sectors.insert(host);
+    world().changed();
+  };
   commands_["drbdadm"] = [=, this](const Words& w) {
     const NodeId host = node(word(w, 2)).id();
     if (either(word(w, 3), "disconnect", "primary")) return world().disconnect_by_hand(w[1], host);

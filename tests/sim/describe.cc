@@ -639,6 +639,12 @@ class Describer {
     return fmt::format("revision {} is surveyed: {} volumes are needed{}", e.survey.revision,
                        e.survey.dependents.size(), because(e.survey.problem));
   }
+  std::string operator()(const GuardDevices& e) const {
+    return fmt::format("guards {} devices", e.devices.size());
+  }
+  std::string operator()(const DevicesGuarded& e) const {
+    return fmt::format("the host uses {} guarded devices", e.guard ? e.guard->used.size() : 0);
+  }
   std::string operator()(const PutQuestions& b) const {
     return fmt::format("PutQuestions {}", b.inquiry);
   }

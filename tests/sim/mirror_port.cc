@@ -112,6 +112,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     facts.size = end.size;
     const std::uint64_t block = end.size / kDrbdBlocks;
     if (end.volume && !end.volume->failed) facts.capacity = end.volume->capacity;
+    facts.sector_size = mirrors_.faults.large_sectors.contains(host_.id) ? 4096 : 512;
     if (end.has_disk()) facts.out_of_sync = block * end.metadata().out_of_sync.count();
     if (end.link == MirrorLink::verifying) facts.unverified = block * end.unverified;
     if (facts.volume == MirrorVolume::unknown) facts.problem = "I/O error";

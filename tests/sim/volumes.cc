@@ -202,6 +202,13 @@ void SimVolumes::inspect(const Inspect& request) {
   });
 }
 
+// A simulated host activates nothing inside a disk.
+void SimVolumes::guard(const GuardDevices& request) {
+  after_io([this, has_rules = !request.devices.empty()] {
+    post_(DevicesGuarded{has_rules ? std::optional(DeviceGuard{}) : std::nullopt});
+  });
+}
+
 void SimVolumes::survey(const SurveyVolumes& request) {
   after_io([this, request] { post_(scan(request)); });
 }

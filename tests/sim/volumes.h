@@ -100,6 +100,7 @@ class SimVolumes final : public Volumes {
   void check(const CheckPool& request) override;
   void survey(const SurveyVolumes& request) override;
   void inspect(const Inspect& request) override;
+  void guard(const GuardDevices& request) override;
 
  private:
   using Ended = std::optional<VolumeJobEnded>;  // nullopt: the attempt continues

@@ -370,6 +370,7 @@ RandomCluster::Submission RandomCluster::volume_entry() {
   const NodeId sender = any_synced();
   const VolumeState& volumes = state_.volumes;
   if (prng_.chance(100)) return submit(sender, PoolChecked{"san", random.make<PoolAccess>()});
+  if (prng_.chance(50)) return submit(sender, DevicesGuarded{DeviceGuard{"no space"}});
   if (prng_.chance(50)) return submit(sender, PutQuestions{1, {.domains = {"web"}}});
   if (prng_.chance(300)) {
     VolumeSurvey survey{.revision = volumes.revision};

@@ -29,6 +29,7 @@ inline constexpr Duration kInquiryTimeout{7000};
 inline constexpr std::size_t kMaxAskedNeeds = 4096;
 inline constexpr std::size_t kMaxAskedDefinitions = 32;  // libvirt validates 10 to 25 in a second
 inline constexpr std::size_t kMaxAskedImages = 64;
+inline constexpr std::size_t kMaxAskedDevices = 2048;
 inline constexpr std::size_t kMaxFoundVolumes = 40000;  // in one StorageAnswer
 inline constexpr std::size_t kMaxOpenInquiries = 64;    // of the clients of one node
 
@@ -57,13 +58,14 @@ struct Questions {
   std::map<Digest, ImageQuestion> images{};
   std::map<std::string, StorageQuestion> storages{};  // by name
   std::set<std::string> domains{};                    // does libvirt have a domain of this name?
+  std::set<std::string> devices{};  // the paths of block devices, and the names of volume groups
 
   [[nodiscard]] bool empty() const {
     return needs.empty() && definitions.empty() && images.empty() && storages.empty() &&
-           domains.empty();
+           domains.empty() && devices.empty();
   }
 
-  CLUSTERD_FIELDS(s.needs, s.definitions, s.images, s.storages, s.domains);
+  CLUSTERD_FIELDS(s.needs, s.definitions, s.images, s.storages, s.domains, s.devices);
 };
 
 struct NeedAnswer {
@@ -104,6 +106,14 @@ struct FoundDomain {
   friend bool operator==(const FoundDomain&, const FoundDomain&) = default;
 };
 
+struct DeviceAnswer {
+  std::uint32_t sector_size = 0;  // logical, in bytes; 0 if it is missing or has several
+  std::string use{};              // as in DeviceGuard::used; empty for a volume group
+
+  CLUSTERD_FIELDS(s.sector_size, s.use);
+  friend bool operator==(const DeviceAnswer&, const DeviceAnswer&) = default;
+};
+
 // The answers of one node. A question without an entry has not been checked.
 struct Answers {
   std::map<Digest, NeedAnswer> needs{};
@@ -111,8 +121,9 @@ struct Answers {
   std::map<std::string, StorageAnswer> storages{};
   std::map<std::string, FoundDomain> domains{};  // only those that exist
   bool has_all_domains = false;                  // the other names are known not to exist
+  std::map<std::string, DeviceAnswer> devices{};
 
-  CLUSTERD_FIELDS(s.needs, s.images, s.storages, s.domains, s.has_all_domains);
+  CLUSTERD_FIELDS(s.needs, s.images, s.storages, s.domains, s.has_all_domains, s.devices);
   friend bool operator==(const Answers&, const Answers&) = default;
 };
 
@@ -163,7 +174,7 @@ struct ShareAnswers {
 
 // ---- The request to the port Volumes, and its event ----
 
-// Has one image, one storage, or the domains.
+// Has one image, one storage, the domains or the devices.
 struct Inspect {
   std::uint64_t id = 0;
   Questions questions{};

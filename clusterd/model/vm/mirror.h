@@ -95,6 +95,9 @@ struct MirrorFacts {
   // Changes whenever both volumes have completed another read. It is logged only while the other
   // copy hangs, and is otherwise 0 (M9).
   std::uint64_t reads = 0;
+  // The logical sector size in bytes of the local volume, or of its volume group while it is
+  // absent. It is 0 if unknown (M10).
+  std::uint32_t sector_size = 0;
 
   [[nodiscard]] bool is_connected() const { return link >= MirrorLink::connected; }
   [[nodiscard]] bool is_syncing() const { return link >= MirrorLink::sync_source; }
@@ -107,8 +110,8 @@ struct MirrorFacts {
   CLUSTERD_FIELDS(s.volume, s.disk, s.peer_disk, s.link, s.primary, s.peer_primary, s.suspended,
                   s.permit, s.configured, s.two_primaries, s.split_brain, s.verified, s.capacity,
                   s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung, s.stamp_age,
-                  s.reads);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 20 : 21; }
+                  s.reads, s.sector_size);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 20 : 22; }
   friend bool operator==(const MirrorFacts&, const MirrorFacts&) = default;
 };
 

@@ -16,6 +16,7 @@
 #include "clusterd/model/config/image.h"
 #include "clusterd/model/config/storage_pool.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/guest_devices.h"
 
 namespace clusterd {
 
@@ -167,9 +168,11 @@ struct VolumeState {
 
   std::uint64_t revision = 1;  // rises when the surveys have to be repeated
   std::map<NodeId, VolumeSurvey> surveys{};
+  // An entry outlasts the node's boot, as its udev rules do.
+  std::map<NodeId, DeviceGuard> guards{};
 
-  CLUSTERD_FIELDS(s.records, s.jobs, s.access, s.revision, s.surveys);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 5; }
+  CLUSTERD_FIELDS(s.records, s.jobs, s.access, s.revision, s.surveys, s.guards);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 6; }
   friend bool operator==(const VolumeState&, const VolumeState&) = default;
 };
 

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/os/block_devices.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/block/image/overlay.h"
@@ -39,9 +40,9 @@ Error foreign_disk(const std::string& location) {
 }
 
 Status check_blank_device(const std::string& path) {
-  // O_EXCL fails for a device that is mounted.
-  const Descriptor device(::open(path.c_str(), O_RDONLY | O_EXCL | O_CLOEXEC));
-  if (!device) return system_error("cannot open " + path, errno);
+  const auto claimed = claim_device(path, O_RDONLY);
+  if (!claimed) return claimed.error();
+  const Descriptor& device = claimed.value().device;
   ::posix_fadvise(device.get(), 0, kBlankDeviceStart, POSIX_FADV_DONTNEED);
   std::string start(kBlankDeviceStart, '\0');
   if (::read(device.get(), start.data(), start.size()) < 0) {

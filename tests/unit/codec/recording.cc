@@ -68,6 +68,7 @@ std::vector<Event> sample_events() {
       VolumeJobEnded{op, VolumeOutcome::created, 1ULL << 30},
       PoolChecked{"nfs", {"", 1ULL << 40, 1ULL << 39}},
       VolumesSurveyed{{.revision = 7, .dependents = {{{"nfs", "base"}, "/srv/top"}}}},
+      DevicesGuarded{DeviceGuard{"no space", {{"/dev/mapper/db", "vg-pool"}}}},
       Inspected{3, {.storages = {{"nfs", {"", {"web-vda.qcow2"}}}}}},
       ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},

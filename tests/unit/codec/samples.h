@@ -172,6 +172,7 @@ inline std::vector<Message> sample_volume_messages(const NodeBoot& host, const O
                                      .unreached = {{"ceph", "timed out"}},
                                      .stale_files = {{{"nfs", ".b.partial"}, 4096}}},
                                     {{{"nfs", "top"}, 1U << 30}}}),
+          sample_of(DevicesGuarded{DeviceGuard{"no space", {{"/dev/mapper/db", "vg-pool"}}}}),
           sample_of(VolumeJobEnded{op, VolumeOutcome::unable, 4U << 20, "no such image"}),
           sample_of(PoolChecked{"nfs", {"read-only file system", 1ULL << 40, 1ULL << 39}})};
 }

@@ -285,6 +285,7 @@ std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& d
   // The CPU features of each node and VM, for the 512 names that libvirt is about to reach.
   constexpr std::size_t kCpuAllowance = 120;
   size += (nodes + config.vms.size()) * kCpuAllowance + 512 * 24;
+  size += nodes * (2 * kMaxUsedDevices + 1) * (kDeviceDetailLimit + 4);  // DeviceGuard
   // LiveChanges::domain_name, and ClusterState::former_names.
   constexpr std::size_t kFormerNameAllowance = 68;
   size += (config.vms.size() + 2 * kFormerNamesLimit) * kFormerNameAllowance;

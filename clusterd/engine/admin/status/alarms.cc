@@ -1,4 +1,5 @@
 #include "clusterd/engine/admin/status/alarms.h"
+#include "clusterd/engine/vm/volumes/guarded_devices.h"
 
 #include <map>
 #include <utility>
@@ -442,6 +443,7 @@ void report_alarms(const ClusterState& state, const LocalView& local,
   report_definition_alarms(report);
   report_disk_alarms(report);
   report_nfs_alarms(state, now, alarms);
+  report_guard_alarms(state, alarms);
   report_resources(state, report);
   for (const MirrorReport& mirror : report.mirrors) {
     if (report.synced) report_mirror_alarms(state, mirror, now, alarms);

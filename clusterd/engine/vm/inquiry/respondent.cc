@@ -50,6 +50,9 @@ void Respondent::on_applied(StepContext& context, Incarnation asker, const PutQu
   if (!questions.domains.empty()) {
     response.inspections[++last_id_] = {"", {.domains = questions.domains}};
   }
+  if (!questions.devices.empty()) {
+    response.inspections[++last_id_] = {"/dev", {.devices = questions.devices}};
+  }
   for (const auto& [name, storage] : questions.storages) {
     const auto& mirrors = storage.pool.mirrors;
     if (mirrors && std::ranges::count(mirrors->nodes, node_name(state, context.self().node)) == 0) {
@@ -89,6 +92,7 @@ void Respondent::on(const StepContext& context, const Inspected& event) {
     answers.images.merge(found.images);
     answers.storages.merge(found.storages);
     answers.domains.merge(found.domains);
+    answers.devices.merge(found.devices);
     answers.has_all_domains = answers.has_all_domains || found.has_all_domains;
   }
 }

@@ -281,6 +281,7 @@ std::optional<Notice> discard_copy(ApplyContext& entry, const std::string& name,
   const NodeId peer = peer_of(mirror, id);
   const std::optional<Notice> reason = unusable_source(state, name, peer);
   if (reason) return notice::mirror_no_source(name, *reason);
+  if (auto conflict = sector_conflict(state, name, id)) return conflict;
   MirrorTransitions change(state, name);
   const MirrorFacts* facts = fresh_facts(state, mirror, id);
   if (facts != nullptr && facts->volume == MirrorVolume::no_metadata && !is_current(mirror, id)) {

@@ -107,6 +107,7 @@ void report_copy(StepContext& context, const std::string& name, const Mirror& mi
   ReportMirror entry{name, local.seen};
   // M9: only a hung peer needs this evidence, which costs an entry for each read.
   if (!mirror.copies.at(peer_of(mirror, self)).hangs) entry.observed.facts.reads = 0;
+  if (context.state().feature_level < kGuestDeviceLevel) entry.observed.facts.sector_size = 0;
   const MirrorFacts& facts = local.seen.facts;
   // A start must not rely on a role that is being given up.
   if (copy.claim && local.running == MirrorAction::demote) entry.observed.facts.primary = false;

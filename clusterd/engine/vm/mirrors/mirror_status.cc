@@ -208,6 +208,8 @@ class MirrorReporter {
         reason = copy_problem(state_, name_, node);
       } else if (!seen.configured) {
         reason = notice::mirror_state_unconfigured(node_name(state_, node));
+      } else {
+        reason = sector_conflict(state_, name_, node);
       }
       if (reason) return {MirrorCondition::degraded, reason};
     }

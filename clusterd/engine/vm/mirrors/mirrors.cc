@@ -58,6 +58,16 @@ std::optional<Notice> volume_problem(const ClusterState& state, const std::strin
   return std::nullopt;
 }
 
+// M10: returns whether the node's copy is the one to replace, of two with different sector sizes.
+// If both have data, the one with the larger sectors may have lost writes. Both have been observed.
+bool needs_other_disk(const Mirror& mirror, NodeId node) {
+  const MirrorCopy& own = mirror.copies.at(node);
+  const MirrorCopy& other = mirror.copies.at(peer_of(mirror, node));
+  const bool is_own_current = own.state == CopyState::current;
+  if (is_own_current != (other.state == CopyState::current)) return !is_own_current;
+  return own.observed->facts.sector_size > other.observed->facts.sector_size;
+}
+
 // Returns the mirrors of the VM's current or last run, also as read-only disks and backing files.
 std::set<std::string> opened_mirrors(const ClusterState& state, const VmState& vm) {
   std::set<std::string> names;
@@ -283,6 +293,23 @@ std::optional<Notice> unusable_source(const ClusterState& state, const std::stri
   return notice::mirror_copy_unreported(name, node_name(state, id));
 }
 
+bool has_other_sectors(const Mirror& mirror, NodeId node, const MirrorFacts& own) {
+  const auto& other = mirror.copies.at(peer_of(mirror, node)).observed;
+  const std::uint32_t peer_size = other ? other->facts.sector_size : 0;
+  return own.sector_size != 0 && peer_size != 0 && own.sector_size != peer_size;
+}
+
+std::optional<Notice> sector_conflict(const ClusterState& state, const std::string& name,
+                                      NodeId node) {
+  const Mirror& mirror = state.mirrors.at(name);
+  const CopyObservation* seen = last_observation(state, mirror, node);
+  if (seen == nullptr || !has_other_sectors(mirror, node, seen->facts)) return std::nullopt;
+  const NodeId peer = peer_of(mirror, node);
+  return notice::mirror_sectors_differ(name, node_name(state, node), seen->facts.sector_size,
+                                       node_name(state, peer),
+                                       mirror.copies.at(peer).observed->facts.sector_size);
+}
+
 std::optional<Notice> copy_problem(const ClusterState& state, const std::string& name, NodeId id) {
   const Mirror* mirror = find_mirror(state, name);
   if (mirror == nullptr || !mirror->copies.contains(id)) return std::nullopt;
@@ -307,6 +334,9 @@ std::optional<Notice> copy_problem(const ClusterState& state, const std::string&
   const bool has_winner =
       is_usable(state, *mirror, id) || is_usable(state, *mirror, peer_of(*mirror, id));
   if (facts.split_brain && !has_winner) return notice::mirror_split_brain(name);
+  if (has_other_sectors(*mirror, id, facts) && needs_other_disk(*mirror, id)) {
+    return sector_conflict(state, name, id);
+  }
   return logged == CopyState::discarded ? std::nullopt : volume_problem(state, name, id, facts);
 }
 

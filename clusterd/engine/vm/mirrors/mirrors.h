@@ -94,6 +94,14 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> unusable_source(const ClusterState& state,
                                                     const std::string& name, NodeId id);
 
+// Returns why the node's volume cannot mirror that of its peer (M10). Returns nullopt if their
+// sector sizes are equal, or if one of them is not known.
+[[nodiscard]] std::optional<Notice> sector_conflict(const ClusterState& state,
+                                                    const std::string& name, NodeId node);
+
+// Returns whether `own`, the facts of the node, and the last report of its peer show that conflict.
+[[nodiscard]] bool has_other_sectors(const Mirror& mirror, NodeId node, const MirrorFacts& own);
+
 // Returns what an operator must repair about the node's copy, or nullopt: a missing module, a
 // failed disk or action, a volume that is too small, a manual promotion or a split brain.
 [[nodiscard]] std::optional<Notice> copy_problem(const ClusterState& state, const std::string& name,

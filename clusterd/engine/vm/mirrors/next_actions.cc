@@ -81,6 +81,8 @@ class CopyPlanner {
 
   [[nodiscard]] Step disk() const {
     if (!is_diskless()) return {};
+    // M10: the copy could not store every write of its peer, or the peer those of this node.
+    if (copy_.awaits_volume() && has_other_sectors(mirror_, self_, own_)) return {};
     if (own_.volume != MirrorVolume::present) return creation();
     if (!own_.configured || awaits_stale_record()) return {};
     // M8: another volume is attached only in isolation, so that an operator can accept it.

@@ -242,6 +242,7 @@ void MirrorTransitions::decide() {
     const bool is_new = own->volume == MirrorVolume::absent && other != nullptr &&
                         other->volume == MirrorVolume::absent;
     if (is_new && state_.config.mirrors.at(name_).existing.empty()) {
+      if (has_other_sectors(mirror_, node, *own)) return;  // M10
       assign_roles(node);
       begin_rebuild(peer, false);
       keep_only(node);

@@ -248,6 +248,7 @@ void follow_declared_volumes(ClusterState& state, const Configuration& before) {
   const auto is_gone = [&](const auto& one) { return !state.nodes.contains(one.first); };
   std::erase_if(volumes.access, is_gone);
   std::erase_if(volumes.surveys, is_gone);
+  std::erase_if(volumes.guards, is_gone);
   if (before.storage == config.storage && before.mirrors == config.mirrors) return;
   if (before.storage != config.storage) volumes.surveys.clear();
   std::set<VolumeName> declared;
