@@ -195,6 +195,7 @@ LAYERS = {
                                      ["libvirt/", "nlohmann/", "pugixml.hpp"], system=True),
     "clusterd/backup": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                      "clusterd/config/write_declarations.h",
+                                     "resource-agents/probes/qga_protocol.h",
                                      "resource-agents/block", "resource-agents/libvirt"],
                              ["libvirt/", "nlohmann/", "pugixml.hpp"], system=True),
     "clusterd/backup/protocol": Layer(PURE + ["clusterd/os",
