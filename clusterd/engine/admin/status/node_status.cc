@@ -110,7 +110,7 @@ std::optional<WatchdogReport> report_watchdog(const ClusterState& state, const N
   const auto& status = node.watchdog;
   if (!status || (!status->armed && !status->problem)) return std::nullopt;
   std::optional<Notice> problem = status->problem;
-  if (!problem && node.proofs.watchdog.failure) problem = notice::watchdog_failed_drill();
+  if (!problem) problem = watchdog_failure(node);
   if (!problem && !status->unsafe.empty()) problem = notice::external_message(status->unsafe);
   return WatchdogReport{status->armed,      has_trusted_watchdog(state, node),    status->device,
                         std::move(problem), watchdog_expiry_wait(state, *status), status->paths};
