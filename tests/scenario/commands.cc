@@ -239,6 +239,12 @@ void Player::operate_device(sim::SimDevice& device, const Words& words) {
     device.latency = span(word(words, 3));
   } else if (what == "wired-to") {
     device.target = node(word(words, 3)).id();
+  } else if (what == "has-guid") {
+    device.has_guid = true;
+  } else if (what == "has-two-systems") {
+    device.second_system = true;
+  } else if (what == "seems-read-only") {
+    device.seems_read_only = true;
   } else if (what == "unreachable-from") {
     device.unreachable_nodes = {node(word(words, 3)).id()};
   } else if (what == "agent-error") {
