@@ -24,10 +24,8 @@ namespace {
 std::optional<Notice> address_space_problem(const VmHardware& hardware, std::uint64_t memory,
                                             const HostDefaults& hosts) {
   constexpr std::uint32_t kMostBits = 46;  // of guests and firmware with four levels of page tables
+  if (lacks_address_bits(hardware, memory)) return notice::config_memory_needs_version();
   const std::uint32_t needed = needed_address_bits(hardware, memory);
-  if (needed > kDefaultAddressBits && !hardware.version && hardware.cpu != "host-passthrough") {
-    return notice::config_memory_needs_version();
-  }
   const std::uint32_t available =
       hosts.address_bits == 0 ? kMostBits : std::min(hosts.address_bits, kMostBits);
   if (needed <= std::max(available, kFewestAddressBits)) return std::nullopt;

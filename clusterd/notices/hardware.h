@@ -39,4 +39,11 @@ CLUSTERD_NOTICE(excluded_core_flag_missing, (),
                 "its QEMU lacks the CPU feature ht, which the guest got from QEMU 10 for its "
                 "several cores in a socket. Upgrade the node, or restart the VM there");
 
+// ---- Alarms ----
+
+CLUSTERD_NOTICE(alarm_vm_memory_limit, (vm),
+                "{vm} may be unable to start or fail over, because hardware version 1 has too few "
+                "address bits for more than 960GiB. Lower its `max_memory`, or set "
+                "`hardware_version: 2`");
+
 }  // namespace clusterd::notice

@@ -20,6 +20,12 @@ std::uint32_t needed_address_bits(const VmHardware& hardware, std::uint64_t memo
   return std::max(kFewestAddressBits, static_cast<std::uint32_t>(std::bit_width(end - 1)));
 }
 
+bool lacks_address_bits(const VmHardware& hardware, std::uint64_t memory) {
+  return hardware.is_set() && !hardware.version &&
+         needed_address_bits(hardware, memory) > kDefaultAddressBits &&
+         hardware.cpu != "host-passthrough";
+}
+
 std::uint32_t required_host_bits(const VmHardware& hardware, std::uint64_t memory) {
   const std::uint32_t bits = hardware.version ? needed_address_bits(hardware, memory) : 0;
   return bits > kFewestAddressBits ? bits : 0;

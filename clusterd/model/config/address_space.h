@@ -18,6 +18,9 @@ inline constexpr std::uint32_t kDefaultAddressBits = 40;
 // kFewestAddressBits. `memory` is the size of the VM in bytes.
 [[nodiscard]] std::uint32_t needed_address_bits(const VmHardware& hardware, std::uint64_t memory);
 
+// Returns whether a VM of hardware version 1 needs more bits than its XML gives it.
+[[nodiscard]] bool lacks_address_bits(const VmHardware& hardware, std::uint64_t memory);
+
 // Returns the bits that a host must have, or 0 if any host may try. No host is excluded for
 // hardware version 1, whose VMs are older than this check.
 [[nodiscard]] std::uint32_t required_host_bits(const VmHardware& hardware, std::uint64_t memory);
