@@ -295,6 +295,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl backup now {vm}"},
     {"alarm_backup_not_quiesced", warning, "BackupNotQuiesced",
      "After you have repaired the guest agent", "clusterctl backup now {vm}"},
+    {"alarm_backup_not_copy_only", warning, "BackupNotCopyOnly",
+     "After you have updated the guest agent", "clusterctl backup now {vm}"},
     {"alarm_vm_without_backup", warning, "VmWithoutBackup",
      "Declare a backup policy for {vms} in your files, and apply them", "clusterctl apply -f FILE"},
     {"backup_guest_frozen", critical, "BackupGuestFrozen", "Run on the VM's node",

@@ -515,6 +515,13 @@ groups:
           summary: "VM {{ $labels.vm }} could not be frozen for its newest backup"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdbackupnotquiesced
 
+      - alert: ClusterdBackupNotCopyOnly
+        expr: clusterd:alarm{runbook="BackupNotCopyOnly"}
+        for: 1m
+        annotations:
+          summary: "The freeze of VM {{ $labels.vm }} may have broken the guest's own backups"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdbackupnotcopyonly
+
       - alert: ClusterdRestoreTestFailed
         expr: clusterd:alarm{runbook="RestoreTestFailed"}
         for: 1m

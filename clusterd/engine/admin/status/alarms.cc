@@ -383,8 +383,9 @@ void add_backup_risks(const BackupReport& backups, Alarms& alarms) {
     if (vm.backup.state == BackupStatus::no_policy) without_policy.add(vm.name);
     if (!vm.backup.success) continue;
     const BackupResult& newest = *vm.backup.success->result;
-    if (newest.quiesced || std::string_view(newest.detail).empty()) continue;
-    alarms.push_back(notice::alarm_backup_not_quiesced(vm.name, newest.detail));
+    if (std::string_view(newest.detail).empty()) continue;
+    alarms.push_back(newest.quiesced ? notice::alarm_backup_not_copy_only(vm.name, newest.detail)
+                                     : notice::alarm_backup_not_quiesced(vm.name, newest.detail));
   }
   if (without_policy.first.empty()) return;
   alarms.push_back(notice::alarm_vm_without_backup(without_policy.first, without_policy.others));

@@ -129,6 +129,9 @@ TEST_CASE("backup status: a missing policy and a point that is not quiesced rais
   result.quiesced = false;
   result.detail = "no agent";
   CHECK(site.alarms(2h, notice::alarm_backup_not_quiesced));
+  CHECK_FALSE(site.alarms(2h, notice::alarm_backup_not_copy_only));
+  result.quiesced = true;
+  CHECK(site.alarms(2h, notice::alarm_backup_not_copy_only));
   CHECK_FALSE(site.alarms(2h, notice::alarm_vm_without_backup));
   site.vm("web");
   CHECK(site.alarms(2h, notice::alarm_vm_without_backup));
