@@ -198,6 +198,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl vm diff {vm}"},
     {"alarm_vm_no_ready_node", warning, "VmNodeNotReady", "Find the cause",
      "clusterctl explain vm {vm}"},
+    {"alarm_vm_memory_limit", warning, "VmNodeNotReady", "Correct the declaration",
+     "clusterctl edit vm {vm}"},
     {"alarm_rule_violated", warning, "VmRuleViolated", "Find the cause",
      "clusterctl explain vm {vm}"},
     {"firmware_not_replicated", warning, "FirmwareStateNotReplicated", "Find the cause",

@@ -441,7 +441,7 @@ void report_alarms(const ClusterState& state, const LocalView& local,
   for (Notice& alarm : drain_alarms(state)) alarms.push_back(std::move(alarm));
   report_condition_alarms(state, report);
   report_storage_alarms(state, report);
-  report_definition_alarms(report);
+  report_definition_alarms(state, report);
   report_disk_alarms(report);
   report_nfs_alarms(state, now, alarms);
   report_guard_alarms(state, alarms);

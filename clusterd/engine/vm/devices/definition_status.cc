@@ -2,7 +2,9 @@
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/model/config/address_space.h"
 #include "clusterd/notices/definition.h"
+#include "clusterd/notices/hardware.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/site_operations.h"
 
@@ -26,7 +28,12 @@ DefinitionReport report_definition(const ClusterState& state, const VmId& id) {
   return report;
 }
 
-void report_definition_alarms(StatusReport& report) {
+void report_definition_alarms(const ClusterState& state, StatusReport& report) {
+  // Only earlier releases have accepted such a declaration.
+  for (const auto& [name, vm] : state.config.vms) {
+    if (!lacks_address_bits(vm.hardware, vm.domain.size.memory)) continue;
+    report.alarms.push_back(notice::alarm_vm_memory_limit(name));
+  }
   for (const VmReport& vm : report.vms) {
     // An operation of a plan has its own alarms, in case it fails or takes too long.
     if (const auto& blocker = vm.definition.start_blocked_by;

@@ -10,6 +10,6 @@ namespace clusterd {
 [[nodiscard]] DefinitionReport report_definition(const ClusterState& state, const VmId& id);
 
 // Adds the alarms for the definitions in `report.vms`.
-void report_definition_alarms(StatusReport& report);
+void report_definition_alarms(const ClusterState& state, StatusReport& report);
 
 }  // namespace clusterd
