@@ -263,7 +263,13 @@ class Validator {
     node(c.target);
     text(c.detail, limits::kDetail);
     at_most(std::max(c.statuses.size(), c.level.size()), kMaxLevelDevices, "level");
-    at_most(std::max(c.checks.devices.size(), c.switched.size()), kMaxLevelDevices, "devices");
+    at_most(std::max({c.checks.devices.size(), c.switched.size(), c.access.size()}),
+            kMaxLevelDevices, "devices");
+  }
+  void rules(const DeviceAccess& a) {
+    if (a.addresses != canonical_addresses(a.addresses, kMaxDeviceAddresses)) {
+      fail(notice::invalid_address_list);
+    }
   }
   void rules(const DeviceIdentity& i) {
     text(i.other_node, limits::kName);

@@ -17,6 +17,10 @@ CLUSTERD_NOTICE(fence_target_not_lost, (node), "{node} is not lost, or has reboo
 CLUSTERD_NOTICE(fence_target_left_ring, (node), "{node} has already left the Corosync membership");
 CLUSTERD_NOTICE(fence_daemon_may_return, (node), "the daemon on {node} still has time to return");
 CLUSTERD_NOTICE(precheck_without_devices, (node), "the power pre-check of {node} names no device");
+CLUSTERD_NOTICE(
+    precheck_device_cuts_late, (node),
+    "A fence device of {node} reports \"off\" before it cuts the power, so only a fence "
+    "can confirm the death");
 CLUSTERD_NOTICE(precheck_level_unknown, (node),
                 "the power pre-check does not match a fencing level of {node}");
 CLUSTERD_NOTICE(precheck_outdated, (node, device),

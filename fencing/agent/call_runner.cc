@@ -78,7 +78,7 @@ const char* power_label(Power power) {
   return "unknown";
 }
 
-std::string describe(const std::string& device, const std::string& action, Duration timeout,
+std::string describe(const std::string& device, const std::string& action,
                      const CallResult& result) {
   std::string excerpt = last_lines(result.output, kMaxExcerpt);
   if (!excerpt.empty()) excerpt.insert(0, ": ");
@@ -91,8 +91,8 @@ std::string describe(const std::string& device, const std::string& action, Durat
             return fmt::format("was killed by signal {}{}", e.signal, excerpt);
           },
           [&](const TimedOut& e) {
-            return fmt::format("took longer than {} and was killed{}",
-                               format_duration(std::max(timeout, e.limit)), excerpt);
+            return fmt::format("took longer than {} and was killed{}", format_duration(e.limit),
+                               excerpt);
           },
           [&](const Preempted&) { return std::string("was preempted by a fence or power-on"); },
           [&](const NotStarted& e) { return "was not started: " + e.problem; },

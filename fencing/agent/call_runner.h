@@ -70,7 +70,7 @@ struct CallResult {
 
 // Returns a message such as "bmc-n1: off took longer than 20 s and was killed".
 [[nodiscard]] std::string describe(const std::string& device, const std::string& action,
-                                   Duration timeout, const CallResult& result);
+                                   const CallResult& result);
 
 class CallRunner {
  public:

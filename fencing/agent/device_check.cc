@@ -69,13 +69,15 @@ void DeviceCheck::on_status(std::vector<CallResult> results) {
   status_ended_ = std::chrono::steady_clock::now();
   result_.statuses = std::move(results);
   for (std::size_t i = 0; i < request_.level.size(); ++i) {
+    // The following calls reach the device in the way that has just worked.
+    request_.level[i].access = result_.statuses[i].access;
+    request_.level[i].is_check = false;
     const NamedDevice& named = request_.level[i];
     if (bmc_protocol(named.device.agent) == BmcProtocol::none) continue;
     if (is_worth_identifying(named.device, result_.statuses[i])) {
       selected_.push_back(i);
     } else {
-      result_.errors[named.name] =
-          describe(named.name, "status", named.device.timeout, result_.statuses[i]);
+      result_.errors[named.name] = describe(named.name, "status", result_.statuses[i]);
     }
   }
   run_selected(kIdentifyAction, &DeviceCheck::on_identified);
@@ -89,8 +91,7 @@ void DeviceCheck::on_identified(std::vector<CallResult> results) {
     const auto identity =
         identity_of(bmc_protocol(named.device.agent), results[i], request_.node, hosts_);
     if (!identity) {
-      result_.errors[named.name] =
-          describe(named.name, kIdentifyAction, named.device.timeout, results[i]);
+      result_.errors[named.name] = describe(named.name, kIdentifyAction, results[i]);
       // The status may be that of another system.
       if (agent_selects_system(named.device) && succeeded("status", status)) {
         status = std::move(results[i]);
@@ -135,7 +136,9 @@ CheckedDevices check_device_now(const NamedDevice& device, const std::string& no
                                 const HostUuids& hosts) {
   CallRunner runner(agent_search_path(""));
   std::optional<CheckedDevices> checked;
-  const DeviceCheck check(runner, test_round(node, {device}, "status"), hosts,
+  RoundRequest status = test_round(node, {device}, "status");
+  status.level.front().is_check = true;
+  const DeviceCheck check(runner, std::move(status), hosts,
                           [&](CheckedDevices result) { checked = std::move(result); });
   while (!checked) runner.wait_and_run(-1);
   return *std::move(checked);

@@ -14,7 +14,7 @@ namespace {
 std::string device_json(const NamedDevice& device, const CallResult& result, std::string problem) {
   const Power power = power_of(result);
   if (problem.empty() && power == Power::unknown) {
-    problem = describe(device.name, "status", device.device.timeout, result);
+    problem = describe(device.name, "status", result);
   }
   const auto ms = result.ran.count();
   return fmt::format(R"({{"device":{},"power":"{}","ok":{},"seconds":{}.{:03},"problem":{}}})",

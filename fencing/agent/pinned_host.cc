@@ -35,8 +35,25 @@ constexpr const char* kHosts = "/etc/hosts";
 constexpr const char* kScratch = "/tmp";
 constexpr const char* kDraft = "/tmp/hosts";
 
-// Moves the calling thread into a new mount namespace, whose /etc/hosts begins with `lines`.
-Status prepend_hosts(const std::string& lines) {
+// Returns the hosts file `original` with only these addresses for `name`.
+std::string pinned_hosts(const std::string& original, const std::string& name,
+                         const std::vector<std::string>& addresses) {
+  std::string hosts;
+  for (const std::string& address : addresses)
+    hosts += fmt::format("{0} {1} {1}.\n", address, name);
+  std::istringstream lines(original);
+  for (std::string line; std::getline(lines, line);) {
+    std::istringstream words(line);
+    for (std::string word; words >> word;) {
+      if (lower_ascii(word) != name) hosts += word + " ";
+    }
+    hosts += "\n";
+  }
+  return hosts;
+}
+
+// Moves the calling thread into a new mount namespace with its own /etc/hosts.
+Status enter_namespace(const std::string& name, const std::vector<std::string>& addresses) {
   const auto original = read_file(kHosts);
   if (!original) return original.error();
   if (::unshare(CLONE_NEWNS) != 0 ||
@@ -44,7 +61,8 @@ Status prepend_hosts(const std::string& lines) {
       ::mount("tmpfs", kScratch, "tmpfs", MS_NOSUID | MS_NODEV, nullptr) != 0) {
     return system_error("cannot create a mount namespace", errno);
   }
-  Status written = write_file(kDraft, lines + original.value().value_or(""), ::fdatasync);
+  const std::string hosts = pinned_hosts(original.value().value_or(""), name, addresses);
+  Status written = write_file(kDraft, hosts, ::fdatasync);
   if (!written) return written;
   if (::mount(kDraft, kHosts, nullptr, MS_BIND, nullptr) != 0 ||
       ::umount2(kScratch, MNT_DETACH) != 0) {
@@ -83,14 +101,11 @@ std::vector<std::string> parse_host_addresses(std::string_view output) {
 
 Status with_pinned_host(const std::string& name, const std::vector<std::string>& addresses,
                         const std::function<void()>& start) {
-  std::string lines;
-  for (const std::string& address : addresses)
-    lines += fmt::format("{0} {1} {1}.\n", address, name);
   Status status = ok_status();
   try {
     // A mount namespace belongs to one thread, and the caller must keep its own.
     start_thread_without_signals([&] {
-      status = prepend_hosts(lines);
+      status = enter_namespace(name, addresses);
       if (status) start();
     }).join();
   } catch (const std::system_error& error) {

@@ -139,6 +139,7 @@ void PowerRun::on_status(const std::vector<CallResult>& results) {
     const NamedDevice& device = level()[i];
     const Power power = power_of(results[i]);
     statuses_[device.name] = power;
+    if (device.is_check && power != Power::unknown) access_[device.name] = results[i].access;
     if (is_query ? power != Power::unknown : power == wanted) continue;
     good = false;
     // A preempted call reveals nothing about the device, so do not even report it as unknown.
@@ -191,8 +192,7 @@ void PowerRun::record_errors(const std::string& action, const std::vector<CallRe
     if (succeeded(action, results[i])) continue;
     const NamedDevice& device = level()[i];
     // Keep the first error: the failure of `off` explains more than the status that follows it.
-    problems_.emplace(device.name,
-                      describe(device.name, action, device.device.timeout, results[i]));
+    problems_.emplace(device.name, describe(device.name, action, results[i]));
   }
 }
 
@@ -205,6 +205,7 @@ void PowerRun::finish(Outcome outcome) {
   event.statuses = statuses_;
   event.level = names_;
   event.checks = checks_;
+  event.access = access_;
   event.switched = switched_;
   for (const auto& [device, problem] : problems_) {
     if (!event.detail.empty()) event.detail += "; ";

@@ -55,6 +55,7 @@ class PowerRun {
   std::uint32_t passes_ = 0;     // status passes over this level
   bool may_have_acted_ = false;  // an `off` or `on` may have had an effect
   std::map<std::string, Power> statuses_;
+  std::map<std::string, DeviceAccess> access_;
   std::map<std::string, std::string> problems_;  // the first error of each device
   std::vector<std::string> names_;               // the devices of the level that was tried last
   // `names_` and `statuses_` after the first level at which a query has found power.

@@ -74,7 +74,7 @@ void check_result(const CallResult& result) {
   const bool off = exited != nullptr && exited->code == 2 && has_word_off(result.output);
   CLUSTERD_ASSERT((power == Power::off) == off);
   CLUSTERD_ASSERT((power == Power::on) == (exited != nullptr && exited->code == 0));
-  fuzz::check_text(describe("bmc-n1", "status", Duration(20000), result));
+  fuzz::check_text(describe("bmc-n1", "status", result));
   const auto missing = missing_plug({"pdu-a", {.options = {{"plug", "7"}}}}, result);
   if (missing) fuzz::check_text(*missing);
 }

@@ -237,6 +237,10 @@ void Player::operate_device(sim::SimDevice& device, const Words& words) {
     cluster().devices().turn(device, what == "on");
   } else if (what == "latency") {
     device.latency = span(word(words, 3));
+  } else if (what == "request-time") {
+    device.request_time = span(word(words, 3));
+  } else if (what == "cuts-late") {
+    device.cut_delay = span(word(words, 3));
   } else if (what == "wired-to") {
     device.target = node(word(words, 3)).id();
   } else if (what == "has-guid") {

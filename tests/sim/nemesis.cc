@@ -1,5 +1,7 @@
 #include "tests/sim/nemesis.h"
 
+#include "clusterd/engine/cluster/fencing/late_cut.h"
+
 #include <algorithm>
 #include <utility>
 
@@ -80,6 +82,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"renewer_faults", &Nemesis::renewer_faults},
       {"slow_boot", &Nemesis::slow_boot},
       {"watchdog_does_not_fire", &Nemesis::watchdog_does_not_fire},
+      {"device_cuts_late", &Nemesis::device_cuts_late},
   };
   return kinds;
 }
@@ -614,6 +617,24 @@ void Nemesis::device_reports_off(Prng& prng) {
   if (prng.chance(700)) device.ignores = true;
   later(between(prng, seconds(30), seconds(400)),
         [&device] { device.reports_off = device.ignores = false; });
+}
+
+// Until the cluster has recorded that a device cuts late, its early "off" for an isolated host is
+// outside the failure model.
+void Nemesis::device_cuts_late(Prng& prng) {
+  SimNode& node = any_node(prng);
+  const NodeId id = node.id();
+  const SimNode* authority = cluster_.authority();
+  if (authority == nullptr || node.is_satellite()) return;
+  SimDevice& device = cluster_.device(id.value);
+  device.cut_delay = between(prng, seconds(3), seconds(15));
+  device.may_delay_cut = [this, id] {
+    const SimNode* best = cluster_.authority();
+    if (best == nullptr || !best->state().nodes.contains(id)) return false;
+    return cuts_late(best->state().nodes.at(id), {"bmc-" + name_of(id)}) ||
+           (best->id() != id && cluster_.network().together_for(best->id(), id) > SimTime(0));
+  };
+  cluster_.send(authority->id(), NodeCommand{name_of(id), NodeCommandKind::fence, true});
 }
 
 void Nemesis::agent_faults(Prng& prng) {

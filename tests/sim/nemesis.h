@@ -119,6 +119,7 @@ class Nemesis final : public Actor {
   void device_unreachable(Prng& prng);
   void device_rejects(Prng& prng);
   void device_ignores(Prng& prng);      // reports success without acting
+  void device_cuts_late(Prng& prng);    // in the fence of a running host
   void device_reports_off(Prng& prng);  // reports a running host as off
   void agent_faults(Prng& prng);
   // ---- disks ----

@@ -86,7 +86,7 @@ void request_fence_test(StepContext& context, ClientId client, const TestFencing
   test.hosts = host_uuids(state);
   for (const auto& [id, node] : state.nodes) {
     if (!request.node.empty() && node.name != request.node) continue;
-    if (auto levels = fence_levels(state, id); !levels.empty()) {
+    if (auto levels = fence_levels_to_check(state, id); !levels.empty()) {
       test.nodes.emplace(node.name, std::move(levels));
     }
   }

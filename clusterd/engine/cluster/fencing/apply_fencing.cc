@@ -7,6 +7,7 @@
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
 #include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
+#include "clusterd/engine/cluster/fencing/late_cut.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
@@ -125,6 +126,7 @@ void distrust_devices(ClusterState& state, const NodeBoot& target,
     known.power = Power::off;
     known.at = state.time;
     known.history = DeviceHistory::untrusted;
+    known.cuts_late = false;
     known.has_switched = false;
   }
 }
@@ -231,6 +233,7 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   const std::string name = node_name(state, target.node);
   const bool off = body.outcome == Outcome::done && all_off(body);
   record_fence_statuses(node, body.statuses);
+  if (off) end_wait_for_cut(state, operation, body.level);
   if (off && drill_fence_of(state, node, target.boot) != nullptr) record_fence_time(node, body);
   std::optional<Notice> problem;
   if (!off) {
@@ -338,6 +341,7 @@ void record_device_status(ClusterState& state, NodeState& node, const PowerOpera
   }
   if (status != Power::unknown) {
     record_query_success(node, operation.executor.node, known);
+    if (body.access.contains(device)) known.access = body.access.at(device);
   } else if (!record_query_failure(state, operation, device, detail, known)) {
     return;
   }
@@ -382,6 +386,7 @@ bool is_off_conclusive(const ClusterState& state, const NodeBoot& target,
   if (!state.config.cluster.confirm_power_off || !state.is_armed() || !state.is_accepted()) {
     return false;
   }
+  if (cuts_late(state.nodes.at(target.node), level)) return false;
   const auto& loss = state.nodes.at(target.node).loss;
   if (loss && (loss->manual == ManualFence::cancelled || check_other_losses(state, *loss) ||
                may_have_hit_satellite(state, *loss))) {
@@ -554,6 +559,10 @@ std::optional<Notice> on(ApplyContext& entry, const PowerOperationResult& body) 
   const bool executor = member != nullptr && member->incarnation == entry.message.incarnation &&
                         node.power->executor == NodeBoot{entry.sender, member->boot};
   if (!executor) return notice::sender_not_executor();
+  if (body.is_provisional) {
+    await_cut(node, body.level);
+    return {};
+  }
   const PowerOperation operation = *node.power;
   node.power.reset();
   switch (operation.kind) {
@@ -593,6 +602,7 @@ std::optional<Notice> on(ApplyContext& entry, const FoundOff& body) {
     return notice::precheck_level_unknown(name);
   }
   if (auto rejection = check_off_status(state, body.target, body.level)) return rejection;
+  if (cuts_late(node, body.level)) return notice::precheck_device_cuts_late(name);
   // A newer monitoring result means that the node was alive after the pre-check, or that the device
   // has been reconfigured since.
   const ClusterTime off_at = state.time + -body.ago;

@@ -6,6 +6,7 @@
 #include "clusterd/engine/cluster/fencing/device_trust.h"
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
+#include "clusterd/engine/cluster/fencing/late_cut.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/limits.h"
@@ -21,7 +22,8 @@ bool is_regular_check(const ClusterState& state, const PowerOperation& operation
 FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const NodeState& node) {
   const PowerOperation& operation = *node.power;
   const bool is_check = is_regular_check(state, operation);
-  FenceLevels levels = is_check ? fence_levels(state, target) : usable_fence_levels(state, target);
+  FenceLevels levels =
+      is_check ? fence_levels_to_check(state, target) : usable_fence_levels(state, target);
   // The device monitor queries all devices of a member at once. A lost node is queried by level.
   if (is_check) {
     for (; levels.size() > 1; levels.erase(levels.begin() + 1)) {
@@ -88,6 +90,7 @@ void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
                                               event.statuses, event.level,  event.detail};
   found->second.result->checks = event.checks;
   found->second.result->switched = event.switched;
+  found->second.result->access = event.access;
   const auto target = context.state().nodes.find(event.target);
   if (target == context.state().nodes.end()) return;
   if (const auto& power = target->second.power; power && power->id == event.op) {
@@ -130,17 +133,31 @@ void FenceExecutor::report_results(StepContext& context) {
 // could still deliver the result in the old view.
 bool FenceExecutor::may_report(StepContext& context, LocalOperation& local) {
   constexpr Duration kPowerOffDelay{2000};
-  const PowerOperationResult& result = *local.result;
+  PowerOperationResult& result = *local.result;
   const auto& open = context.state().nodes.at(result.target).power;
   const bool is_fence = open && open->id == result.op && open->kind == PowerOpKind::fence;
   if (!is_fence || result.outcome != Outcome::done) return true;
+  const ClusterState& state = context.state();
+  if (result.is_provisional) {
+    if (!open->awaits_cut) return true;
+    result.is_provisional = false;
+    local.barrier = {};
+    local.suspects.reset();
+  }
   if (local.barrier != LogIndex{}) {
-    return context.stable(local.barrier) && are_satellites_accounted_for(context.state(), local);
+    if (!context.stable(local.barrier) || !are_satellites_accounted_for(state, local)) return false;
+    result.is_provisional = may_await_cut(state, *open, result.level);
+    return true;
+  }
+  // A node that leaves the ring during this wait may only be isolated, so it is never shortened.
+  const Instant cut_due = local.ended_at + power_cut_wait(state, result.target, result.level);
+  if (context.now() < cut_due) {
+    context.wake_at(cut_due);
+    return false;
   }
   // If the target still acknowledges the barrier, its devices become untrusted. A relay may open
   // only after its device has reported "off", so wait before sending the barrier.
   const Instant powered_off = local.ended_at + kPowerOffDelay;
-  const ClusterState& state = context.state();
   const bool responds = is_satellite(state, result.target)
                             ? !is_suspect(state, result.target)
                             : context.view()->ring.contains(result.target);

@@ -1,8 +1,11 @@
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 
+#include <algorithm>
+#include <cstdint>
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/fence_timing.h"
 #include "clusterd/model/config/fence_target.h"
 
 namespace clusterd {
@@ -11,12 +14,27 @@ FenceLevels fence_levels(const ClusterState& state, NodeId node) {
   FenceLevels levels;
   const NodeDeclaration* declaration = node_declaration(state, node);
   if (declaration == nullptr) return levels;
+  const NodeState& target = state.nodes.at(node);
+  const std::uint32_t failures =
+      std::max(target.loss ? target.loss->attempts : 0, target.power_on_attempts);
   for (const auto& names : declaration->fencing) {
     std::vector<NamedDevice>& level = levels.emplace_back();
     for (const std::string& name : names) {
       const auto device = state.config.fence_devices.find(name);
-      if (device != state.config.fence_devices.end()) level.push_back({name, device->second});
+      if (device == state.config.fence_devices.end()) continue;
+      const auto known = target.device_status.find(name);
+      const DeviceStatus* status = known == target.device_status.end() ? nullptr : &known->second;
+      level.push_back({name, device->second, planned_access(device->second, status, failures)});
     }
+  }
+  return levels;
+}
+
+FenceLevels fence_levels_to_check(const ClusterState& state, NodeId node) {
+  FenceLevels levels = fence_levels(state, node);
+  for (std::vector<NamedDevice>& level : levels) {
+    // A check must not use what the log cannot pass on to a fence.
+    for (NamedDevice& named : level) named.is_check = state.feature_level >= kDeviceAccessLevel;
   }
   return levels;
 }
