@@ -174,6 +174,7 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
       alarms.push_back(
           notice::alarm_device_unreachable(device, node.name, node_name(state, from), error));
     }
+    if (status.cuts_late && node.power && node.power->awaits_cut) continue;
     if (const auto problem = device_problem(node, device)) {
       alarms.push_back(notice::alarm_device_unusable(device, node.name, *problem));
     } else if (is_device_untrusted(node, device, node.boot)) {
