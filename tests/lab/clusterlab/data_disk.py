@@ -14,8 +14,9 @@ BROKEN = {"node-name": "broken", "driver": "blkdebug", "image": {"driver": "null
 class DataDisk:
     """The disk of the host whose files are in `directory`. Offsets and lengths are in bytes."""
 
-    def __init__(self, directory):
-        self._path = f"{directory}/data.raw"
+    def __init__(self, directory, name="data"):
+        self._directory = directory
+        self._path = f"{directory}/{name}.raw"
         self._monitor = f"{directory}/qmp"
 
     def qemu_arguments(self):
@@ -50,14 +51,27 @@ class DataDisk:
             file.seek(offset)
             file.write(data)
 
+    def plug_4kn_disk(self):
+        """Gives the running host an empty NVMe disk with 4096-byte sectors, until it is powered
+        off. Returns that disk, which cannot be made to fail."""
+        disk = DataDisk(self._directory, "nvme")
+        disk.replace()
+        self._execute("blockdev-add", {"node-name": "nvme", "driver": "file",
+                                       "filename": disk._path, "cache": {"no-flush": True}})
+        self._execute("device_add", {"driver": "nvme", "drive": "nvme", "serial": "lab",
+                                     "logical_block_size": 4096, "physical_block_size": 4096})
+        return disk
+
     def _switch_to(self, node):
+        self._execute("blockdev-reopen", {"options": [_disk_on(node)]})
+
+    def _execute(self, *request):
         with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile() as lines:
             monitor.settimeout(60)
             monitor.connect(self._monitor)
             replies = (reply for reply in map(json.loads, lines)
                        if "return" in reply or "error" in reply)
-            for command, arguments in (("qmp_capabilities", {}),
-                                       ("blockdev-reopen", {"options": [_disk_on(node)]})):
+            for command, arguments in (("qmp_capabilities", {}), request):
                 monitor.sendall(json.dumps({"execute": command, "arguments": arguments}).encode())
                 if "error" in (reply := next(replies)):
                     raise LabError(f"{command} has failed for {self._path}: {reply}")

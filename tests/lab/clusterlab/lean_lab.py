@@ -42,6 +42,7 @@ class LeanLab:
         self.cluster = test.cluster
         self.vm = vm
         self.records = records
+        self.cluster_keys = {}  # further ones for start_cluster
         sector_guest.write_image(f"{self.cluster.topology.shared_directory}/guest.img")
 
     # --- Setup ---
@@ -59,7 +60,8 @@ class LeanLab:
                   "`clusterctl init` succeeds")
         self.apply(
             cluster={"name": topology.prefix, "timers": TIMERS, "migration": {"transport": "tcp"},
-                     "fencing": {"after_fence": "stay_off", "startup_wait": "15m"}},
+                     "fencing": {"after_fence": "stay_off", "startup_wait": "15m"},
+                     **self.cluster_keys},
             fence_devices={f"bmc-{plan.name}": {
                 "agent": "fence_ipmilan", "timeout": "120s",
                 "options": {"ip": plan.bmc_address, "username": configs.BMC_USER, "lanplus": 1,
