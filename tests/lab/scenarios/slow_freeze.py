@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 # ctest: full
 """Backups and snapshots wait for a guest that freezes and thaws slowly, and its health checks do
-not take that for a failure. A freeze that outlasts its call is still thawed (D3)."""
+not take that for a failure. A freeze whose call has failed is still thawed (D3)."""
 
 import concurrent.futures
 import os
