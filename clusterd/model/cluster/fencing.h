@@ -85,7 +85,7 @@ struct DeviceStatus {
   // Set if the last fence with this device did not end with "off": the status that it ended with.
   // A reply to a query clears `unknown`, but not `on`. It does not affect the trust in "off".
   std::optional<Power> failed_fence{};
-  // These outlast a boot of the node, but not a change of the declaration or of the machine.
+  // These survive a boot of the node, but not a change of the declaration or of the machine.
   DeviceIdentity identity{};
   Digest compared_with{};     // IdentityChecks::hosts of the last query
   bool has_switched = false;  // it has cut the power in a fence that confirmed a death
@@ -268,7 +268,7 @@ struct NamedDevice {
   std::string name;
   FenceDevice device;
   DeviceAccess access{};
-  bool is_check = false;  // the call finds the addresses and the cipher suite anew
+  bool is_check = false;  // the call finds the addresses and the cipher suite again
 
   CLUSTERD_FIELDS(s.name, s.device, s.access, s.is_check);
 };
