@@ -1,5 +1,5 @@
 // A DeviceCall runs one action on one fence device, with the addresses and the IPMI cipher suite
-// that the device's last check has found (DeviceAccess, R17). In a check, it finds them anew.
+// that the device's last check has found (DeviceAccess, R17). In a check, it finds them again.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-"""A name server for the lab. It answers queries for IPv4 addresses from a JSON file {name: address},
-which it reads again for each query.
+"""A name server for the lab. It answers queries for IPv4 addresses from a JSON file of names and
+addresses, which it reads again for each query.
 
     name_server.py ADDRESS FILE
 """

@@ -13,7 +13,7 @@ using FenceLevels = std::vector<std::vector<NamedDevice>>;
 // if the node is not declared or has no fencing levels.
 [[nodiscard]] FenceLevels fence_levels(const ClusterState& state, NodeId node);
 
-// The same for a check, which finds out anew how each device is reached.
+// The same for a check, which finds out again how each device is reached.
 [[nodiscard]] FenceLevels fence_levels_to_check(const ClusterState& state, NodeId node);
 
 // Returns the levels that may be used for a fence, a power-on or a query of a node that is not a

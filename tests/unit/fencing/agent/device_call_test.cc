@@ -64,7 +64,7 @@ bool can_pin_hosts() {
 
 }  // namespace
 
-TEST_CASE_METHOD(Bench, "device call: a command may outlast the timeout of a slow device") {
+TEST_CASE_METHOD(Bench, "device call: a command may exceed the timeout of a slow device") {
   agents.agent("fence_ipmilan", "sleep 1; good");
   bmc.device.timeout = 500ms;
   bmc.access.query = 400ms;
