@@ -9,7 +9,7 @@ cluster:
   drain_on_shutdown: true
   overcommit: { memory: 1.0, vcpus: 4.0, degraded_memory: 1.0 }
   limits: { parallel_starts_per_node: 16, parallel_migrations_per_node: 2 }
-  migration: { transport: tls, bandwidth: 800, auto_converge: true, timeout: 10m } # bandwidth in MiB/s
+  migration: { transport: tls, bandwidth: 800, auto_converge: true } # bandwidth in MiB/s
   balance: { mode: manual, stabilization_window: 10m } # auto: migrate VMs automatically
   storage_heartbeats: { san-a: /dev/disk/by-id/scsi-36001405abcdef-part9 } # 1 MiB, initially zeros
   conditions:                       # the response to partial failures of a node

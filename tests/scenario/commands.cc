@@ -477,6 +477,18 @@ void Player::add_migration_faults() {
   commands_["migration-time"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_next_copy(span(word(w, 2)));
   };
+  commands_["migration-course"] = [this](const Words& w) {
+    using enum sim::SimHypervisor::CopyCourse;
+    const std::string course = word(w, 2);
+    node(word(w, 1))
+        .hypervisor()
+        .set_copy_course(course == "converges"                  ? converges
+                         : either(course, "stalls", "diverges") ? stalls
+                                                                : diverges);
+  };
+  commands_["migration-exit"] = [this](const Words& w) {
+    node(word(w, 1)).hypervisor().set_exit_time(span(word(w, 2)));
+  };
   // migration-progress n1 vm1 43 10s: libvirt reports this percentage after the delay.
   commands_["migration-progress"] = [this](const Words& w) {
     sim::SimHypervisor& source = node(word(w, 1)).hypervisor();

@@ -142,6 +142,14 @@ TEST_CASE_METHOD(Migration, "controller: a stop command cancels a migration") {
   CHECK(web().migration.problem == notice::migration_abort_vm_not_wanted);
 }
 
+TEST_CASE_METHOD(Migration, "controller: a migration that libvirt never aborts becomes unknown") {
+  wait(5min);
+  CHECK(count<CancelMigration>(n2) > 0);
+  CHECK(count<RevokeAndQuery>(n2) == 0);
+  wait(7min);
+  CHECK(count<RevokeAndQuery>(n2) > 0);
+}
+
 TEST_CASE_METHOD(Migration, "controller: progress goes only to the clients that wait for that VM") {
   const ControlReply& other = request(NodeCommand{"n3", NodeCommandKind::drain, false, true});
   post(n2, CopyProgress{op, kWeb, gib(4), gib(2)});

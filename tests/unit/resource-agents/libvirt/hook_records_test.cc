@@ -37,9 +37,10 @@ TEST_CASE("hook records: only another program's outgoing migration is a departur
       {"<job async='migration out' phase='confirm3'/>", true},
       {"<job async='migration out' phase='confirm3' flags='0x1023'/>", false},  // clusterd
       {"<job async='migration out' phase='confirm3' flags='0x13023'/>", false},
-      {"<job async='migration out' phase='confirm3' flags='0x1022'/>", false},  // emulated guest
-      {"<job async='migration out' phase='confirm3' flags='0x102'/>", true},    // virsh --p2p
-      {"<job async='migration out' phase='confirm3' flags='0x9023'/>", true},   // with post-copy
+      {"<job async='migration out' phase='confirm3' flags='0x33023'/>", false},  // parallel
+      {"<job async='migration out' phase='confirm3' flags='0x1022'/>", false},   // emulated guest
+      {"<job async='migration out' phase='confirm3' flags='0x102'/>", true},     // virsh --p2p
+      {"<job async='migration out' phase='confirm3' flags='0x9023'/>", true},    // with post-copy
       {"<job async='migration in' phase='prepare' flags='0x1'/>", false},
       {"<job async='save' flags='0x0'/>", false},
       {"<job async='not invented yet' flags='0x1023'/>", true},

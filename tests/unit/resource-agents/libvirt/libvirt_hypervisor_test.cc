@@ -506,6 +506,12 @@ TEST_CASE("migration: only an emulated guest is paused for the whole copy") {
   CHECK(flags("kvm") == (flags("qemu") | VIR_MIGRATE_LIVE));
 }
 
+TEST_CASE("migration: the default uses parallel channels, and counts as clusterd's own") {
+  const unsigned flags = libvirt::migration_flags({}, {});
+  CHECK((flags & VIR_MIGRATE_PARALLEL) != 0U);
+  CHECK(libvirt::are_own_migration_flags(flags));
+}
+
 TEST_CASE("libvirt: the error for a blocked migration names the job and how to abort it") {
   using Catch::Contains;
   using libvirt::disk_job_text;

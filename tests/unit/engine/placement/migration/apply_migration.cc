@@ -1,5 +1,7 @@
 // Events between the two phases of a migration (R24), and `vm migrate` commands.
 
+#include "clusterd/engine/kernel/upgrade.h"
+#include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/vm.h"
@@ -18,6 +20,7 @@ struct Migration : LoggedCluster {
   OpId op;
 
   Migration() {
+    state().feature_level = kCopyProgressLevel;
     must(MigrateVm{web, {}, host("n1"), host("n2")});
     op = vm_state("web").operation.value().id;
   }
@@ -42,6 +45,40 @@ TEST_CASE("migration: only the current daemon of the target can admit the guest"
   const Message earlier{lab.state().position.epoch, Incarnation(99), lab.now(), admit};
   apply(lab.state(), {n2, earlier, Digest(1)});
   CHECK_FALSE(lab.vm_state("web").operation->migration->admitted);
+}
+
+TEST_CASE("migration: only the source extends the deadline, and the first one is kept") {
+  Migration lab;
+  const ClusterTime first = lab.vm_state("web").operation->deadline;
+  lab.wait(kMigrationPeriod);
+  CHECK(lab.deliver(ExtendMigration{lab.op, lab.web}, n2).rejection == notice::operation_not_open);
+  lab.must(ExtendMigration{lab.op, lab.web}, n1);
+  lab.must(ExtendMigration{lab.op, lab.web}, n1);
+  const VmOperation& operation = lab.vm_state("web").operation.value();
+  CHECK(operation.deadline == lab.state().time + kMigrationPeriod);
+  CHECK(operation.migration->first_deadline == first);
+}
+
+TEST_CASE("migration: a guest that has outpaced its copy is not moved for a rule") {
+  Migration lab;
+  VmOperationResult result = lab.failed(DomainState::running);
+  result.outpaced = true;
+  lab.must(result, n1);
+  lab.must(lab.failed(DomainState::absent), n2);
+  CHECK(live_migration_blocker(lab.state(), lab.web).value().reason == notice::migration_abandoned);
+}
+
+TEST_CASE("migration: a cluster with older daemons gets their default timeout") {
+  LoggedCluster lab;
+  ChangeConfiguration change;
+  change.upsert.cluster.emplace();
+  const auto stored = [&] {
+    return with_supported_defaults(lab.state(), change).upsert.cluster->migration.timeout;
+  };
+  lab.state().feature_level = kCopyProgressLevel;
+  CHECK(stored() == Duration(0));
+  lab.state().feature_level = kCopyProgressLevel - 1;
+  CHECK(stored() == std::chrono::minutes(10));
 }
 
 TEST_CASE("migration: a guest that shuts itself down during the transfer stays off") {

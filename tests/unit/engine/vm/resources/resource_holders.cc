@@ -95,7 +95,7 @@ TEST_CASE("Resources that VMs list in contradictory orders can still stop") {
 
 TEST_CASE("The timeouts of a VM and of its resources determine the deadline of its start") {
   Bench bench;
-  CHECK(migration_timeout(bench.state(), bench.state().vms.at(bench.db)) == Duration(600000));
+  CHECK(migration_timeout(bench.state(), bench.state().vms.at(bench.db)) == Duration(0));
   bench.policy().start_timeout = Duration(500000);
   bench.policy().migration_timeout = Duration(7000);
   bench.must(bench.start_on("n2"));
