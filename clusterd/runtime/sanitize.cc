@@ -49,9 +49,14 @@ void sanitize(std::set<std::string>& names) {
   names = std::move(clean);
 }
 
-void sanitize(DeviceGuard& guard) {
-  DeviceGuard clean{sanitize_line(guard.problem, kDeviceDetailLimit)};
-  for (const auto& [device, use] : guard.used) {
+void sanitize(PoolAccess& access) {
+  access.problem = sanitize_line(access.problem, kVolumeDetailLimit);
+}
+
+void sanitize(std::optional<DeviceGuard>& guard) {
+  if (!guard) return;
+  DeviceGuard clean{sanitize_line(guard->problem, kDeviceDetailLimit)};
+  for (const auto& [device, use] : guard->used) {
     if (clean.used.size() == kMaxUsedDevices) break;
     clean.used[sanitize_line(device, kDeviceDetailLimit)] = sanitize_line(use, kDeviceDetailLimit);
   }
@@ -320,12 +325,8 @@ void sanitize(Event& event) {
           [](VolumeJobProgressed& e) { e.percent = std::min(e.percent, 100U); },
           [](VolumeJobEnded& e) { e.detail = sanitize_line(e.detail, kVolumeDetailLimit); },
           [](VolumesSurveyed& e) { sanitize(e.survey); },
-          [](DevicesGuarded& e) {
-            if (e.guard) sanitize(*e.guard);
-          },
-          [](PoolChecked& e) {
-            e.access.problem = sanitize_line(e.access.problem, kVolumeDetailLimit);
-          },
+          [](DevicesGuarded& e) { sanitize(e.guard); },
+          [](PoolChecked& e) { sanitize(e.access); },
           [](Inspected& e) { sanitize(e.answers); },
           [](BackupJobEnded& e) { sanitize(e.result); },
           [](RepositoryChecked& e) {

@@ -191,6 +191,7 @@ LAYERS = {
                                              "resource-agents/block", "resource-agents/disks",
                                              "resource-agents/drbd/programs.h",
                                              "resource-agents/drbd/volume.h",
+                                             "resource-agents/libvirt/connection/session.h",
                                              "resource-agents/libvirt/connection/pool_volumes.h"],
                                      ["libvirt/", "nlohmann/", "pugixml.hpp"], system=True),
     "clusterd/backup": Layer(EDGE + ["clusterd/os", "clusterd/domain",

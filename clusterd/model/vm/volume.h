@@ -168,7 +168,7 @@ struct VolumeState {
 
   std::uint64_t revision = 1;  // rises when the surveys have to be repeated
   std::map<NodeId, VolumeSurvey> surveys{};
-  // An entry outlasts the node's boot, as its udev rules do.
+  // An entry remains after a reboot, as the udev rules of the node do.
   std::map<NodeId, DeviceGuard> guards{};
 
   CLUSTERD_FIELDS(s.records, s.jobs, s.access, s.revision, s.surveys, s.guards);
