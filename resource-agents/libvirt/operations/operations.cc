@@ -19,6 +19,7 @@
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 #include "resource-agents/libvirt/operations/classify_error.h"
 #include "resource-agents/libvirt/operations/instant_disks.h"
+#include "resource-agents/libvirt/operations/page_cache.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -222,6 +223,7 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
                                 xml.error().message);
   }
   list_volumes_of(session.connection(), xml.value());
+  drop_page_caches(xml.value());
   // If the deadline has passed, the operation has been revoked and this fails.
   const Status granted = cleared ? context.grants.issue(request.vm, request.op) : cleared;
   if (!granted) {

@@ -113,6 +113,19 @@ def manual_activation(lab):
     lab.scenario.step(f"    the LUN has all {lab.records.check()} records")
 
 
+def stale_cache(lab):
+    """A start drops the host's cache of the LUN, which the partition maps would keep."""
+    home, lun = lab.home, san.Lun(lab)
+    read = f"dd if={san.DEVICE} bs=1M skip=60 count=1 status=none | tr -d '\\0'"
+    home.shell(read)
+    with lun.file.open("r+b") as file:  # as the guest would on another host
+        file.seek(60 << 20)
+        file.write(b"newer")
+    expect(not home.shell(read), "the host reads its outdated cache")
+    lab.ctl("vm", "restart", VM, "--timeout", "300")
+    expect(lab.home is home and home.shell(read) == "newer", "the start has dropped it")
+
+
 def deletion(lab):
     """The LUN is not erased while the hosts use a partition, but is erased with idle ones."""
     lun, hosts = san.Lun(lab), lab.cluster.nodes.values()
@@ -200,8 +213,8 @@ def body(scenario):
     lab.cluster_keys = {"conditions": {"on_storage_loss": "alert"}}  # the SAN has no heartbeat
     lab.start(with_vm=False)
     lab.run_cases((used_lun, first_login, partitioned_lun, idle_host_reboots, bare_paths,
-                   manual_activation, deletion, mixed_sectors, large_sectors, replaced_disk,
-                   early_disk), lambda: None)
+                   manual_activation, stale_cache, deletion, mixed_sectors, large_sectors,
+                   replaced_disk, early_disk), lambda: None)
 
 
 if __name__ == "__main__":
