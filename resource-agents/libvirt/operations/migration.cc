@@ -10,6 +10,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <sstream>
 #include <thread>
 #include <utility>
 
@@ -29,8 +30,6 @@ namespace {
 
 constexpr std::chrono::milliseconds kMigrationPollInterval{100};
 constexpr std::chrono::milliseconds kDeparturePollInterval{10};  // adds to the guest's downtime
-// The connections for the guest's memory, besides QEMU's main one. Each has a thread on both nodes.
-constexpr int kMemoryChannels = 2;
 
 class Parameters {
  public:
@@ -112,7 +111,7 @@ Status transfer_guest(Session& session, const OperationContext& context,
   if (Status idle = check_no_job(session, domain.get(), facts); !idle) return idle;
   Parameters parameters;
   bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, migration_data_uri(request.address)) &&
-            parameters.add(VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS, kMemoryChannels);
+            parameters.add(VIR_MIGRATE_PARAM_PARALLEL_CONNECTIONS, memory_channels(facts));
   if (request.settings.bandwidth) {
     const unsigned long long bandwidth = *request.settings.bandwidth;
     ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, bandwidth);
@@ -211,6 +210,17 @@ unsigned int migration_flags(const MigrationSettings& settings, const DomainFact
   if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
   if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
   return flags;
+}
+
+// Before version 9.0, QEMU can crash or hang if one channel fails while another one is in its
+// handshake or waits for work. The machine type proves the version on both nodes, whereas the
+// installed QEMU may be newer than the running one.
+int memory_channels(const DomainFacts& facts) {
+  constexpr int kFirstSafeVersion = 9;
+  constexpr int kChannels = 4;
+  int version = 0;
+  std::istringstream(facts.machine.substr(facts.machine.rfind('-') + 1)) >> version;
+  return version >= kFirstSafeVersion ? kChannels : 1;
 }
 
 std::string disk_job_text(const std::string& vm, const std::string& disk, int type) {

@@ -19,6 +19,9 @@ namespace clusterd::libvirt {
 [[nodiscard]] unsigned int migration_flags(const MigrationSettings& settings,
                                            const DomainFacts& facts);
 
+// Returns the number of connections for the guest's memory, besides QEMU's main one.
+[[nodiscard]] int memory_channels(const DomainFacts& facts);
+
 // Return the error text for a job that blocks a migration, including the command that aborts it.
 // `type` is a virDomainBlockJobType, and `operation` is a virDomainJobOperation.
 [[nodiscard]] std::string disk_job_text(const std::string& vm, const std::string& disk, int type);

@@ -512,6 +512,18 @@ TEST_CASE("migration: the default uses parallel channels, and counts as clusterd
   CHECK(libvirt::are_own_migration_flags(flags));
 }
 
+TEST_CASE("migration: only a machine type of QEMU 9.0 or later gets several channels") {
+  const auto channels = [](const std::string& machine) {
+    return libvirt::memory_channels(
+        libvirt::read_domain_facts("<domain><os><type machine='" + machine + "'/></os></domain>"));
+  };
+  for (const char* old : {"pc-q35-7.2", "pc-i440fx-8.2", "pc-q35-rhel9.4.0", "microvm", ""}) {
+    CHECK(channels(old) == 1);
+  }
+  CHECK(channels("pc-q35-9.0") == 4);
+  CHECK(channels("pc-q35-10.0") == 4);
+}
+
 TEST_CASE("libvirt: the error for a blocked migration names the job and how to abort it") {
   using Catch::Contains;
   using libvirt::disk_job_text;
