@@ -80,6 +80,8 @@ Status rehearse_migration(MigrationTransport transport, const std::string& sourc
   std::vector<std::string> words{
       "migrate",   "--p2p",    "--suspend",    domain.name(),
       "--desturi", target_uri, "--migrateuri", migration_data_uri(address)};
+  // As in clusterd's migrations, QEMU itself then connects to the target, and not libvirt.
+  words.insert(words.end(), {"--parallel", "--parallel-connections", "1"});
   if (transport == MigrationTransport::tls) words.emplace_back("--tls");
   done = run_virsh(source_uri, std::move(words));
   if (!done) {
