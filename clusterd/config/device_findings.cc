@@ -28,8 +28,9 @@ std::map<std::string, NewGuestDevice> new_guest_devices(const Configuration& sto
   std::map<std::string, NewGuestDevice> found;
   const std::set<std::string> declared = declared_guest_devices(stored);
   for (const auto& [name, pool] : next.storage) {
+    const std::string luns = "storage." + name + ".luns.";
     for (const auto& [lun, path] : pool.luns) {
-      if (!declared.contains(path)) found[path] = {"storage." + name + ".luns." + lun, ""};
+      if (!declared.contains(path)) found[path] = {luns + lun, ""};
     }
   }
   std::set<std::string> written;
