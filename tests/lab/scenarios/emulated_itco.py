@@ -20,8 +20,10 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 LEASE, TIMEOUT = 40, 10
+# sysfs describes the two names of the device differently.
+DEVICES = {"n1": "/dev/watchdog", "n2": "/dev/watchdog0", "n3": "/dev/watchdog0"}
 START = f"""
-printf '%s\\n' 'watchdog_device: /dev/watchdog%s' 'web_listen: 0.0.0.0:{configs.WEB_PORT}' \\
+printf '%s\\n' "watchdog_device: $device" 'web_listen: 0.0.0.0:{configs.WEB_PORT}' \\
   >>/etc/clusterd/clusterd.yaml
 printf '%s\\n' lpc_ich iTCO_wdt >/etc/modules-load.d/watchdog.conf
 modprobe -a lpc_ich iTCO_wdt
@@ -32,9 +34,9 @@ systemctl start clusterd
 # The next server finds a lease that has ended, and a root file system that accepts no write.
 DISTURB = """
 until [ -s /var/lib/clusterd/last-reset ]; do sleep 1; done
-systemctl kill --signal=KILL clusterd-watchdog
-until systemctl show -p NRestarts -p SubState clusterd-watchdog | xargs |
-  grep -q 'NRestarts=1 SubState=running'; do sleep 1; done
+first=$(pidof clusterd-watchdog)
+kill -KILL $first
+until next=$(pidof clusterd-watchdog) && [ "$next" != $first ]; do sleep 1; done
 fsfreeze --freeze /
 """
 
@@ -46,6 +48,7 @@ def body(scenario):
     isolate(lab, first)
 
     scenario.step(f"{first.name} returns, and its watchdog is no longer trusted")
+    first.power_cut()
     scenario.cluster.heal()
     first.boot()
     first.wait_booted()
@@ -66,9 +69,8 @@ def start(lab):
     cluster = lab.cluster
     if not lab.status()["nodes"]:
         lab.scenario.step("the cluster starts")
-        # sysfs describes the two names of the device differently.
         cluster.each_node(lambda name: cluster.node(name).shell(
-            START.replace("watchdog%s", "watchdog" if name == "n1" else "watchdog0")))
+            f"device={DEVICES[name]}{START}"))
         lab.wait(lambda: cluster.ctl_result("n1", "init", "itco").returncode == 0,
                  "`clusterctl init` succeeds")
     lab.apply(
@@ -93,7 +95,7 @@ def isolate(lab, node, disturbance=None):
 
     def is_dead():
         return named(lab.status()["nodes"], node.name).get("state") == "dead"
-    wait_until(lambda: not node.powered or is_dead(), DEADLINE, f"{node.name} is reset", 1.0)
+    wait_until(lambda: not node.powered or is_dead(), DEADLINE, f"{node.name} is reset", 2.0)
     reset = time.monotonic() - isolated
     expect(not node.powered and not is_dead(), "the host is reset before it is confirmed dead")
     lab.scenario.measured(f"{node.name} was reset after", reset)
