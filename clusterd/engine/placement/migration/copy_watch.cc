@@ -40,7 +40,7 @@ void CopyWatch::follow_convergence(Instant now, const CopyProgress& progress) {
     period_.reset();
     lowest_peak_.reset();
   }
-  if (!period_) period_ = Period{.begun = now, .transferred = progress.transferred};
+  if (!period_) period_ = CopyPeriod{.begun = now, .transferred = progress.transferred};
   const std::uint64_t peak = period_->peak = std::max(period_->peak, progress.left);
   const std::uint64_t copied =
       progress.transferred - std::min(period_->transferred, progress.transferred);

@@ -22,6 +22,16 @@ struct CopyFailure {
   bool outpaced = false;  // the guest is too busy, so another attempt would only slow it down again
 };
 
+// A part of the copy that spans several passes over the changed memory. Single reports cannot be
+// compared, because the remaining memory falls to almost zero in each pass.
+struct CopyPeriod {
+  Instant begun;
+  std::uint64_t transferred = 0;  // bytes, before the period
+  std::uint64_t peak = 0;         // the most bytes that remained
+
+  CLUSTERD_FIELDS(s.begun, s.transferred, s.peak);
+};
+
 class CopyWatch {
  public:
   CopyWatch() = default;
@@ -40,16 +50,6 @@ class CopyWatch {
                   s.period_, s.lowest_peak_, s.outpaced_);
 
  private:
-  // A part of the copy that spans several passes over the changed memory. Single reports cannot be
-  // compared, because the remaining memory falls to almost zero in each pass.
-  struct Period {
-    Instant begun;
-    std::uint64_t transferred = 0;  // bytes, before the period
-    std::uint64_t peak = 0;         // the most bytes that remained
-
-    CLUSTERD_FIELDS(s.begun, s.transferred, s.peak);
-  };
-
   void follow_convergence(Instant now, const CopyProgress& progress);
 
   Instant begun_;
@@ -58,7 +58,7 @@ class CopyWatch {
   Instant stalls_at_;
   std::uint64_t transferred_ = 0;  // when stalls_at_ was last set
   std::uint32_t throttle_ = 0;     // the highest so far
-  std::optional<Period> period_;
+  std::optional<CopyPeriod> period_;
   std::optional<std::uint64_t> lowest_peak_;  // of the complete periods with this throttle
   bool outpaced_ = false;
 };
