@@ -90,6 +90,12 @@ def is_accelerated(process):
     return b"-accel\0kvm" in pathlib.Path(f"/proc/{process.pid}/cmdline").read_bytes()
 
 
+def require_records(disk, records):
+    """Fails unless the bytes `disk` have these records from KvmRecords.acknowledged()."""
+    lost = sorted(sector for sector, boot in records if not disk.startswith(boot, sector * SECTOR))
+    expect(records and not lost, f"of {len(records)} records, these are lost: {lost}")
+
+
 class KvmRecords(bios_guest.BiosRecords):
     """The records of this guest. `read_disk()` returns the content of its disk."""
 
@@ -97,10 +103,13 @@ class KvmRecords(bios_guest.BiosRecords):
         super().__init__(lambda: [types.SimpleNamespace(read=read_disk)])
         self._read_disk = read_disk
 
-    def count(self):
-        """Returns the number of records that are acknowledged by now."""
+    def acknowledged(self):
+        """Returns the (sector, boot id) of each record that is acknowledged by now."""
         self._read()
-        return len(self._acks)
+        return set(self._acks)
+
+    def count(self):
+        return len(self.acknowledged())
 
     def check(self):
         """Also fails if the guest has found a stale page."""
