@@ -141,7 +141,7 @@ TEST_CASE_METHOD(Hardware, "hardware: the default features go with the default C
   CHECK(apply("cpu_features: [pcid, -pcid]") == invalid);
 }
 
-TEST_CASE_METHOD(Hardware, "hardware: Windows uses at most two sockets unless it is told more") {
+TEST_CASE_METHOD(Hardware, "hardware: by default, the vCPUs of Windows fill at most two sockets") {
   must("os: windows, vcpus: 2");
   CHECK(topology() == "16x1");
   must("os: windows, vcpus: 3");
