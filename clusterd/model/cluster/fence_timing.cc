@@ -12,6 +12,7 @@
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/fence_option.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/outcome.h"
 
 namespace clusterd {
@@ -76,8 +77,10 @@ Duration switch_limit(const FenceDevice& device, Duration query) {
                                       seconds_of(device, "power_timeout").value_or(Duration(0)));
 }
 
-Duration declared_waits(const FenceDevice& device) {
-  return waits(device, Duration(0));
+Duration expected_waits(const FenceDevice& device) {
+  constexpr Duration kIpmiPowerWait{2000};
+  const bool is_ipmi = bmc_protocol(device.agent) == BmcProtocol::ipmi;
+  return waits(device, is_ipmi ? kIpmiPowerWait : Duration(0));
 }
 
 }  // namespace clusterd

@@ -24,7 +24,7 @@ namespace clusterd {
 // `query` of 0, it is the `timeout`.
 [[nodiscard]] Duration switch_limit(const FenceDevice& device, Duration query);
 
-// Returns how long the agent sleeps during `off`, as far as the device's options declare it.
-[[nodiscard]] Duration declared_waits(const FenceDevice& device);
+// Returns how long the agent sleeps during `off`. Of the defaults, only that of IPMI is known.
+[[nodiscard]] Duration expected_waits(const FenceDevice& device);
 
 }  // namespace clusterd

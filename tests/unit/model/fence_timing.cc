@@ -21,8 +21,10 @@ TEST_CASE("fence timing: a fast device keeps its timeout, and a slow one gets th
 
 TEST_CASE("fence timing: the declared waits of the agent extend the limit") {
   FenceDevice device;
+  device.agent = "fence_ipmilan";
+  CHECK(expected_waits(device) == 2s);
   device.options = {{"delay", "10"}, {"power-wait", "4"}, {"plug", "1,2"}, {"power_timeout", "60"}};
-  CHECK(declared_waits(device) == 18s);
+  CHECK(expected_waits(device) == 18s);
   CHECK(switch_limit(device, 1s) == 84s);
 }
 

@@ -222,7 +222,7 @@ std::optional<Duration> Downtime::fence(NodeId id) const {
       usable = usable && declared != state_.config.fence_devices.end();
       if (!usable) break;
       slowest = std::max(slowest, query_time(node.device_status.at(device)));
-      waits = std::max(waits, declared_waits(declared->second));
+      waits = std::max(waits, expected_waits(declared->second));
     }
     if (usable && slowest > Duration(0)) {
       const Duration start = std::min(slowest, kAgentStart);
