@@ -45,8 +45,9 @@ def body(scenario):
 
     scenario.step("a node dies while its restic has a lock")
     with hold_lock(vault, victim):
-        cluster.ctl("n1", "node", "fence", "n3", timeout=DEADLINE)
-    wait_until(lambda: view.node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is dead", 0.5)
+        cluster.ctl("n1", "node", "fence", "n3", "--force", timeout=DEADLINE)
+        wait_until(lambda: view.node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is dead",
+                   0.5)
     expect(locks_of(vault), "the lock has not outlived its node")
     backups.require(cluster, "n1", "prune", vault.name)
     expect(not locks_of(vault), "the lock remains")
