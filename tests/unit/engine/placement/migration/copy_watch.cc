@@ -71,7 +71,7 @@ class Copy {
     progress_.left -= sent;
     progress_.transferred += sent;
     const std::uint64_t changed = guest_.dirty_rate / 4 * (100 - progress_.throttle) / 100;
-    dirty_ = std::min(guest_.hot, dirty_ + changed);
+    dirty_ = std::min(guest_.hot, dirty_ + (changed * sent / kBytesInStep));
     if (progress_.left != 0) return false;
     if (throttles_ && dirty_ > pass_size_ / 2 && ++excessive_ % 2 == 0) {
       progress_.throttle = std::clamp(progress_.throttle + 10, 20U, 99U);
