@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <initializer_list>
 #include <pugixml.hpp>
+#include <set>
 #include <sstream>
 #include <utility>
 
@@ -151,12 +152,15 @@ class DomainGenerator {
                 {{"sockets", std::to_string(vcpus / cores)},
                  {"cores", std::to_string(cores)},
                  {"threads", "1"}});
+    std::set<std::string> features = hardware_.cpu_features;
     // More bits than necessary would keep the VM from small hosts.
     const std::uint32_t bits = needed_address_bits(hardware_, size.memory);
     if (hardware_.version && bits > kDefaultAddressBits && hardware_.cpu != "host-passthrough") {
       add_element(cpu, "maxphysaddr", {{"mode", "emulate"}, {"bits", std::to_string(bits)}});
+      // Without pages of 1 GiB, OVMF maps only 40 bits, and hangs at the devices above them.
+      if (has_uefi() && !features.contains("-pdpe1gb")) features.insert("pdpe1gb");
     }
-    for (const std::string& feature : hardware_.cpu_features) {
+    for (const std::string& feature : features) {
       const bool removes = feature.starts_with('-');
       add_element(
           cpu, "feature",
@@ -179,7 +183,7 @@ class DomainGenerator {
   void add_firmware() {
     pugi::xml_node os = add_element(root_, "os");
     add_element(os, "type", {{"arch", "x86_64"}, {"machine", hardware_.machine}}, "hvm");
-    if (hardware_.firmware.value_or(GuestFirmware::bios) == GuestFirmware::bios) return;
+    if (!has_uefi()) return;
     os.append_attribute("firmware") = "efi";
     const std::string secure = has_secure_boot() ? "yes" : "no";
     pugi::xml_node features = add_element(os, "firmware");
@@ -344,6 +348,9 @@ class DomainGenerator {
     add_element(devices_, "panic", {{"model", "isa"}});
   }
 
+  bool has_uefi() const {
+    return hardware_.firmware.value_or(GuestFirmware::bios) != GuestFirmware::bios;
+  }
   bool has_secure_boot() const { return hardware_.firmware == GuestFirmware::secure_boot; }
 
   const VmHardware& hardware_;

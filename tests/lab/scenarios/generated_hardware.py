@@ -39,7 +39,8 @@ class Steps:
         self.content = generated_vms.write_sector_image(self.image)
         self.vm = Definition(scenario, VM, via="n1")
         self.keys = {"memory": "64MiB", "max_memory": "1TiB", "shutdown_timeout": "100ms",
-                     "placement": {"prefer": ["n1"]}, "disks": {"vda": self.disk()}}
+                     "health": {"boot_grace": "1s"}, "placement": {"prefer": ["n1"]},
+                     "disks": {"vda": self.disk()}}
 
     def disk(self, **keys):
         return {"image": str(self.image), "format": "raw", **keys}

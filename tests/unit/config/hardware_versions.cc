@@ -188,7 +188,8 @@ TEST_CASE_METHOD(Hardware, "hardware: the address bits cover max_memory") {
   CHECK(bits_of("max_memory: 448GiB") == "/0");
   CHECK(bits_of("max_memory: 960GiB") == "/40");
   CHECK(bits_of("max_memory: 961GiB") == "42/42");
-  CHECK(bits_of("max_memory: 3TiB") == "43/43");
+  CHECK(bits_of("max_memory: 3TiB, firmware: uefi") == "43/43");
+  CHECK(xml("//feature[@name='pdpe1gb']/@policy") == "require");
   CHECK(bits_of("max_memory: 1TiB, cpu: host-passthrough") == "/42");
   CHECK(bits_of("max_memory: 1TiB, cpu: host-passthrough, hardware_version: 1") == "/0");
 }
