@@ -1,5 +1,5 @@
 """A name server for the lab. It answers queries for IPv4 addresses from a JSON file of names and
-addresses, which it reads again for each query.
+addresses, which it reads again for each query. If the file contains `null`, the server hangs.
 
     name_server.py ADDRESS FILE
 """
@@ -34,7 +34,9 @@ def main(address, path):
     while True:
         query, client = server.recvfrom(512)
         with open(path, encoding="utf-8") as file:
-            server.sendto(reply_to(query, json.load(file)), client)
+            records = json.load(file)
+        if records is not None:
+            server.sendto(reply_to(query, records), client)
 
 
 if __name__ == "__main__":

@@ -23,9 +23,13 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 DEADLINE = 60.0
 
 
+def names_file(cluster):
+    return f"{cluster.topology.directory}/names.json"
+
+
 def publish(cluster, **owners):
     """Gives the name of each BMC its address, or that of the BMC of another node in `owners`."""
-    path = f"{cluster.topology.directory}/names.json"
+    path = names_file(cluster)
     write_json(path, {f"bmc-{name}.example": cluster.node(owners.get(name, name)).plan.bmc_address
                       for name in cluster.nodes})
     return path
@@ -71,7 +75,7 @@ def body(scenario):
         scenario.step("the name of n2's BMC points to that of n3, and n2 is to be fenced")
         misdirect_fence(cluster)
         scenario.step("the daemons of n2 and n3 restart without a name server, and n1 hangs")
-        cluster.node("n1").run(["sh", "-c", "kill -STOP $(pgrep -f '[n]ame_server.py')"])
+        write_json(names_file(cluster), None)
         for name in ("n2", "n3"):
             cluster.node(name).hold_service("clusterd")
             cluster.node(name).release_service("clusterd")
