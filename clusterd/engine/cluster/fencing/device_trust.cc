@@ -56,8 +56,6 @@ DeviceStatus status_for_boot(const DeviceStatus& known, BootId boot) {
   status.has_switched = known.has_switched;
   status.access = known.access;
   status.cuts_late = known.cuts_late;
-  status.access = known.access;
-  status.cuts_late = known.cuts_late;
   return status;
 }
 
