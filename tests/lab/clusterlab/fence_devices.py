@@ -1,7 +1,7 @@
 """Reads what the cluster reports about fence devices and their fences."""
 
 from .notices import select
-from .view import DEADLINE, events, status
+from .view import DEADLINE, events, status, vms
 from .wait import wait_until
 
 
@@ -24,3 +24,11 @@ def wait_fence_result(cluster, via, since, deadline=2 * DEADLINE):
         return select(events(cluster, via, since), "node_dead", "fence_failed")
     wait_until(results, deadline, "a fence ends", 0.5)
     return results()[0]
+
+
+def wait_moved(cluster, via, vm, away_from):
+    """Waits until a VM runs on any other node. Returns the elapsed seconds."""
+    def has_moved():
+        report = vms(cluster, via).get(vm, {})
+        return report.get("state") == "running" and report["node"] != away_from
+    return wait_until(has_moved, DEADLINE, f"{vm} runs on another node than {away_from}")

@@ -15,7 +15,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import configs  # noqa: E402
-from clusterlab.fence_devices import device_report, wait_fence_result, wait_verified  # noqa: E402
+from clusterlab.fence_devices import (  # noqa: E402
+    device_report, wait_fence_result, wait_moved, wait_verified)
 from clusterlab.generated_vms import require_applied  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.redfish import HOST_SYSTEM, RedfishBmcs  # noqa: E402
@@ -50,11 +51,7 @@ def fail_over(scenario, bmcs, name):
     resets = bmcs.resets(name)[before:]
     expect(resets[:1] == [(HOST_SYSTEM, "ForceOff")], f"the host is switched off: {resets}")
     expect(result["kind"] == "node_dead", "its death is confirmed")
-
-    def has_moved():
-        vm = vms(cluster, OBSERVER)["vm1"]
-        return vm["state"] == "running" and vm["node"] != name
-    scenario.measured("vm1 runs on another node after", wait_until(has_moved, DEADLINE, "failover"))
+    scenario.measured("vm1 runs on another node after", wait_moved(cluster, OBSERVER, "vm1", name))
     cluster.heal()
     cluster.node(name).boot()
     wait_online(cluster)

@@ -12,14 +12,13 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab.fence_devices import device_report, wait_fence_result, wait_verified  # noqa: E402
+from clusterlab.fence_devices import (  # noqa: E402
+    device_report, wait_fence_result, wait_moved, wait_verified)
 from clusterlab.generated_vms import require_applied  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.snmp_pdu import OFF, ON, UNKNOWN, SnmpPdu  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
-from clusterlab.view import (  # noqa: E402
-    DEADLINE, initialize_and_wait, last_event, vms_on, wait_online, wait_vms)
-from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.view import initialize_and_wait, last_event, vms, wait_online  # noqa: E402
 
 UNUSED_ADDRESS = "10.99.2.99"  # on the network of the BMCs
 
@@ -27,8 +26,8 @@ UNUSED_ADDRESS = "10.99.2.99"  # on the network of the BMCs
 def body(scenario):
     cluster = scenario.cluster
     with SnmpPdu(cluster) as pdu, scenario.witness() as witness:
-        initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], backup="n3", vms_per_node=1,
-                            timers="{ fence_backoff_max: 5s }")
+        initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], vms_per_node=1,
+                            timers="{ fence_backoff_max: 5s, fence_retries: 0 }")
         require_applied(cluster,
                         fence_devices={f"pdu-{name}": pdu.device(name) for name in cluster.nodes},
                         nodes={name: {"fencing": [[f"pdu-{name}"]]} for name in cluster.nodes})
@@ -57,7 +56,7 @@ def outlet_is_unknown(scenario, pdu):
     scenario.step("the outlet works again, and the next attempt powers n1 off")
     boot_id = cluster.node("n1").boot_id
     pdu.repair("n1")
-    scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}))
+    scenario.measured("vm1 runs on another node after", wait_moved(cluster, "n2", "vm1", "n1"))
     expect(not cluster.node("n1").powered or cluster.node("n1").boot_id != boot_id,
            "n1 has lost its power")
     cluster.heal()
@@ -67,20 +66,20 @@ def outlet_is_unknown(scenario, pdu):
 
 def outlet_is_off(scenario, pdu):
     cluster = scenario.cluster
-    scenario.step("the outlet of n3 is switched off by hand")
-    since = last_event(cluster, "n2")
-    pdu.switch("n3", OFF)
-    result = wait_fence_result(cluster, "n2", since)
+    name = vms(cluster, "n1")["vm1"]["node"]
+    scenario.step(f"the outlet of {name} is switched off by hand")
+    since = last_event(cluster, "n1")
+    pdu.switch(name, OFF)
+    result = wait_fence_result(cluster, "n1", since)
     scenario.step(f"    {result['message']}")
     expect(result["kind"] == "node_dead", "the first attempt confirms the death")
-    wait_until(lambda: vms_on(cluster, "n2", "n1") or vms_on(cluster, "n2", "n2"), DEADLINE,
-               "vm1 runs on another node")
+    wait_moved(cluster, "n1", "vm1", name)
 
 
 def contract_holds(scenario, pdu):
     cluster = scenario.cluster
     scenario.step("fence-contract tries an outlet that does not exist")
-    options = [f"{key}={value}" for key, value in pdu.device("n2")["options"].items()]
+    options = [f"{key}={value}" for key, value in pdu.device("n1")["options"].items()]
     result = cluster.node("n1").run(
         [f"{REPOSITORY}/fencing/contract/fence-contract", "--unused-address", UNUSED_ADDRESS,
          "fence_apc_snmp", *options], check=False, timeout=120.0,
