@@ -66,7 +66,7 @@ std::vector<Finding> check_generated_hardware(const VmHardware& hardware, Resour
     const bool had_it =
         stored == nullptr
             ? existed
-            : before.is_set() &&
+            : before.is_set() && before.version == hardware.version &&
                   address_space_problem(before, stored->domain.size.memory, hosts) == problem &&
                   needed_address_bits(before, stored->domain.size.memory) >=
                       needed_address_bits(hardware, size.memory);

@@ -92,7 +92,7 @@ YamlNode vm_to_yaml(const Configuration& config, const std::string& name, VmDecl
   const auto xml = config.domain_xml.find(vm.domain.xml);
   if (vm.hardware.is_set()) {
     vm.disk_sizes.clear();
-    declare_hardware_version(vm.hardware);
+    if (xml != config.domain_xml.end()) declare_hardware_version(vm.hardware);
   } else if (xml != config.domain_xml.end()) {
     const std::string file = "domains/" + name + ".xml";
     put_entry(node, "domain", yaml_scalar(file));

@@ -200,7 +200,6 @@ class Loadable {
       return;
     }
     for (std::string& iso : vm.hardware.isos) iso = "/" + iso;
-    vm.hardware.version = vm.hardware.version.value_or(1);  // an export always has it
     if (!vm.hardware.time_zone.empty()) vm.hardware.time_zone = "Asia/Tokyo";
     // The loader leaves these two to generate_domains().
     vm.domain = {};
