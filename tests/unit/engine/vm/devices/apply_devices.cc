@@ -126,6 +126,7 @@ struct GrowthBench : LiveBench {
   const std::string online = std::string(kOnlineKey) + kMemoryKey;
 
   GrowthBench() {
+    cluster.state().feature_level = kGuestGrowthLevel;
     set_agent(false);
     cluster.must(sized(base, gib(2)));
     cluster.must(ReconfigureVm{web});
@@ -424,6 +425,7 @@ TEST_CASE_METHOD(LiveBench, "live changes: a VM grows only within its node and i
 }
 
 TEST_CASE_METHOD(LiveBench, "live changes: a large guest grows only in its memory blocks") {
+  cluster.state().feature_level = kGuestGrowthLevel;
   cluster.must(sized(base, gib(6)));
   DeviceSignature& running = web_state().definition.running[kMemoryKey];
   const auto is_rejected = [&](std::uint64_t boot, std::uint64_t now, std::uint64_t wanted) {
