@@ -218,10 +218,10 @@ std::optional<Duration> Downtime::fence(NodeId id) const {
     bool usable = !level.empty();
     for (const std::string& device : level) {
       usable = usable && is_device_verified(node, device, node.boot);
-      const auto declared = state_.config.fence_devices.find(device);
-      usable = usable && declared != state_.config.fence_devices.end();
       if (!usable) break;
       slowest = std::max(slowest, query_time(node.device_status.at(device)));
+      const auto declared = state_.config.fence_devices.find(device);
+      if (declared == state_.config.fence_devices.end()) continue;
       waits = std::max(waits, expected_waits(declared->second));
     }
     if (usable && slowest > Duration(0)) {
