@@ -31,9 +31,9 @@ void report_drills(const ClusterState& state, ClusterTime now, StatusReport& rep
     }
     if (has_failed(node.watchdog_proof)) {
       const std::optional<Notice>& failure = node.watchdog_proof.failure;
-      alarms.push_back(failure == notice::watchdog_did_not_fire
-                           ? notice::alarm_watchdog_did_not_fire(node.name)
-                           : notice::alarm_watchdog_failed_drill(node.name, failure));
+      const bool was_silent = failure == notice::watchdog_did_not_fire;
+      alarms.push_back(was_silent ? notice::alarm_watchdog_did_not_fire(node.name)
+                                  : notice::alarm_watchdog_failed_drill(node.name, failure));
     }
   }
   if (last && last->failure && !is_explained) {
