@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <libvirt/libvirt.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <future>
@@ -320,6 +321,8 @@ Status end_migration(Session& session, VmId vm, bool outgoing, Clock::time_point
   }
   // QEMU's abort waits for its parallel channels, which block if the target is unreachable.
   constexpr std::chrono::seconds kAbortWait{2};
+  // The engine repeats its request every second, so the waiting workers must not pile up.
+  until = std::min(until, Clock::now() + 4 * kAbortWait);
   auto disconnect_at = Clock::now() + kAbortWait;
   while (is_migrating_out(session, domain.get())) {
     if (Clock::now() >= disconnect_at) {

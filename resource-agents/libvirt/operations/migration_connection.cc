@@ -14,12 +14,13 @@ namespace {
 
 constexpr Duration kSocketToolTimeout{5000};
 
-// Runs ss(8) with `option` on the established TCP connections that match `filter`. Each line of the
-// result has the bytes in the receive and send queues, the local address and the peer's address.
+// Runs ss(8) with `option` on the TCP connections that match `filter` and can still send. That
+// includes those that the target has closed. Each line of the result has the state, the bytes in
+// the receive and send queues, the local address and the peer's address.
 Result<std::string> run_ss(const char* option, const std::string& filter) {
-  const auto ran =
-      run_tool({"ss", "--tcp", "--numeric", "--no-header", option, "state", "established", filter},
-               kSocketToolTimeout, ToolStderr::discarded);
+  const auto ran = run_tool({"ss", "--tcp", "--numeric", "--no-header", option, "state",
+                             "established", "state", "close-wait", filter},
+                            kSocketToolTimeout, ToolStderr::discarded);
   if (!ran) return ran.error();
   if (!ran.value().succeeded) return Error{fmt::format("`ss {}` has failed", option)};
   return ran.value().output;
@@ -38,11 +39,12 @@ Result<bool> close_migration_connections(pid_t qemu, Connections which) {
   std::string still_open;
   std::istringstream lines(listed.value());
   for (std::string line; std::getline(lines, line);) {
+    std::string state;
     std::size_t unread = 0;
     std::size_t unacknowledged = 0;
     std::string local;
     std::string peer;
-    if (!(std::istringstream(line) >> unread >> unacknowledged >> local >> peer)) continue;
+    if (!(std::istringstream(line) >> state >> unread >> unacknowledged >> local >> peer)) continue;
     if ((unacknowledged == 0 && which != Connections::all) || line.find(owner) == std::string::npos)
       continue;
     const auto closed =
