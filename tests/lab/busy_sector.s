@@ -1,7 +1,7 @@
 # A boot sector that changes its memory faster than a migration copies it; see
 # clusterlab/busy_guest.py.
 #
-# It keeps a counter in each of PAGES pages above 1 MiB, and increments them in turn, 64 MiB on each
+# It keeps a counter in each of PAGES pages above 1 MiB, and increments them in turn, 32 MiB on each
 # timer tick. The loop is unrolled, because nested KVM may emulate each instruction.
 
         .code16
@@ -25,7 +25,7 @@ tick:   sti
         mov $8, %ax
         mov %ax, %fs
         mov %edx, %cr0
-        mov $16384 / BLOCK, %cx
+        mov $8192 / BLOCK, %cx
 block:  .set OFFSET, 0
         .rept BLOCK
         incl %fs:OFFSET(%ebx)

@@ -1,4 +1,4 @@
-"""A guest on KVM that changes about 1 GiB of its memory each second (busy_sector.s), and the lab of
+"""A guest on KVM that changes 580 MiB of its memory each second (busy_sector.s), and the lab of
 the tests that migrate it with TLS."""
 
 import json

@@ -98,11 +98,11 @@ def held_exit(scenario, guest, target):
 def stalled_network(scenario, guest, target):
     scenario.step("the network drops the guest's memory, and the migration is cancelled")
     cluster, source = scenario.cluster, guest.node()
-    busy_guest.set_migration(cluster, bandwidth=8)
+    busy_guest.set_migration(cluster, bandwidth=4)
     since = last_event(cluster, "n1")
     start_migration(cluster, "vm1", target, via="n1")
-    wait_until(lambda: busy_guest.job_of(source, "vm1").get("memory_processed"), DEADLINE,
-               "the copy begins")
+    wait_until(lambda: busy_guest.job_of(source, "vm1").get("memory_processed", 0) > 32 * MIB,
+               DEADLINE, "the copy is under way")
     network.stall_migrations(cluster.topology, target, "c")
     scenario.measured("the cancellation", wait_until(
         lambda: has(events(cluster, "n1", since), "migration_abort_stalled"), 300,
@@ -117,7 +117,7 @@ def stalled_network(scenario, guest, target):
 def outpaced_copy(scenario, guest, _target):
     scenario.step("the guest outpaces the copy at the full throttle, and the drain gives up")
     cluster, source = scenario.cluster, guest.node().name
-    busy_guest.set_migration(cluster, bandwidth=8)
+    busy_guest.set_migration(cluster, bandwidth=4)
     since = last_event(cluster, "n1")
     # The progress keeps the command waiting for longer than its timeout.
     reply = cluster.ctl_json("n1", "--timeout", "60", "node", "drain", source, "--force",

@@ -8,6 +8,7 @@ than it is copied, until the test permits a longer downtime.
 """
 
 import os
+import pathlib
 import re
 import sys
 
@@ -30,12 +31,13 @@ def body(scenario):
     cluster = scenario.cluster
     busy_guest.prepare(cluster)
     # Only a declared timeout lets a copy continue that does not converge.
-    busy_guest.set_migration(cluster, bandwidth=500, auto_converge=False, timeout=f"{LONGEST}s")
+    busy_guest.set_migration(cluster, bandwidth=400, auto_converge=False, timeout=f"{LONGEST}s")
     guest = busy_guest.BusyGuest(cluster, "big", memory_mib=1280, used_mib=1024)
     source, since = cluster.node("n1"), last_event(cluster, "n1")
     # On a busy machine, the guest would otherwise fall behind the copy.
-    for thread in os.listdir(f"/proc/{guest.process().pid}/task"):
-        os.setpriority(os.PRIO_PROCESS, int(thread), -10)
+    for thread in pathlib.Path(f"/proc/{guest.process().pid}/task").iterdir():
+        if (thread / "comm").read_text("utf-8").startswith("CPU "):
+            os.setpriority(os.PRIO_PROCESS, int(thread.name), -10)
 
     scenario.step(f"the migration transfers {AMOUNT // GIB} GiB")
     start_migration(cluster, "big", "n2", via="n1")
@@ -46,8 +48,9 @@ def body(scenario):
     def has_transferred():
         job = busy_guest.job_of(source, "big")
         expect(job, f"the migration continues: {job or events(cluster, 'n1', since)}")
+        scenario.step(f"    {job['memory_processed'] / GIB:.1f} GiB")
         return job["memory_processed"] >= AMOUNT + GIB // 8  # sockets buffer some of it
-    scenario.measured("the transfer", wait_until(has_transferred, LONGEST, "it is transferred", 3))
+    scenario.measured("the transfer", wait_until(has_transferred, LONGEST, "it is transferred", 9))
     *channels, main = sent_bytes(source)
     scenario.step(f"    {main} bytes on the main connection, and {channels} on the others")
     expect(sum(channels) >= AMOUNT, "the parallel channels have carried the memory")
