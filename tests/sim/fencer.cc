@@ -168,6 +168,11 @@ void SimFencer::call(const RunPtr& run, const NamedDevice& device) {
     if (run->over) return;
     std::string problem = known ? devices_.device(device.name).agent_problem : "unknown";
     if (problem.empty() && dies) problem = "the agent exited without a result";
+    // As in PowerRun, the last level is still queried after its command has timed out.
+    if (is_killed && !run->status_pass && run->level + 1 == run->request.levels.size()) {
+      ++run->device;
+      return next(run);
+    }
     if (problem.empty() && is_killed) problem = "the agent took too long and was killed";
     if (!problem.empty()) {
       run->problem = device.name + ": " + problem;

@@ -233,7 +233,7 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   const std::string name = node_name(state, target.node);
   const bool off = body.outcome == Outcome::done && all_off(body);
   record_fence_statuses(node, body.statuses);
-  if (off) end_wait_for_cut(state, operation, body.level);
+  if (off) end_wait_for_cut(state, operation, operation.since + body.took, body.level);
   if (off && drill_fence_of(state, node, target.boot) != nullptr) record_fence_time(node, body);
   std::optional<Notice> problem;
   if (!off) {

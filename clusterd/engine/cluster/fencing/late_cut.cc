@@ -68,11 +68,15 @@ void await_cut(NodeState& node, const std::vector<std::string>& level) {
   }
 }
 
-void end_wait_for_cut(ClusterState& state, const PowerOperation& fence,
+void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterTime off_at,
                       const std::vector<std::string>& level) {
   if (!fence.awaits_cut || may_be_in_ring(state, fence.target)) return;
   if (has_lost_other_node(state, fence)) return;
-  for (auto& [device, known] : state.nodes.at(fence.target.node).device_status) {
+  NodeState& node = state.nodes.at(fence.target.node);
+  const Duration wait = power_cut_wait(state, fence.target.node, level);
+  // A node that leaves only during the final barrier has outlived the devices' timeout.
+  if (node.loss && node.loss->since > off_at + wait) return;
+  for (auto& [device, known] : node.device_status) {
     if (!known.cuts_late || std::ranges::count(level, device) == 0) continue;
     known.power = Power::on;
     known.history = DeviceHistory::none;

@@ -31,8 +31,9 @@ namespace clusterd {
 // Applies a provisional result to the open fence of `node`.
 void await_cut(NodeState& node, const std::vector<std::string>& level);
 
-// Trusts the devices again if `fence` has awaited their cut, and only its target has left the ring.
-void end_wait_for_cut(ClusterState& state, const PowerOperation& fence,
+// Trusts the devices again if `fence` has awaited their cut, and only its target has left the ring,
+// within their `timeout` after `off_at`.
+void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterTime off_at,
                       const std::vector<std::string>& level);
 
 }  // namespace clusterd
