@@ -7,8 +7,10 @@
 #include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/cluster/fencing/late_cut.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/fencing.h"
 
@@ -150,7 +152,12 @@ bool FenceExecutor::may_report(StepContext& context, LocalOperation& local) {
     return true;
   }
   // A node that leaves the ring during this wait may only be isolated, so it is never shortened.
-  const Instant cut_due = local.ended_at + power_cut_wait(state, result.target, result.level);
+  Instant cut_due = local.ended_at + power_cut_wait(state, result.target, result.level);
+  // A heartbeat would keep the devices untrusted, and still counts for a while after the cut.
+  if (open->awaits_cut && !may_be_in_ring(state, open->target) &&
+      sign_of_life(state, result.target)) {
+    cut_due = cut_due + kHeartbeatTimeout;
+  }
   if (context.now() < cut_due) {
     context.wake_at(cut_due);
     return false;

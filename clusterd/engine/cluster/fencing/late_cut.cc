@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/fencing.h"
@@ -72,6 +73,7 @@ void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterT
                       const std::vector<std::string>& level) {
   if (!fence.awaits_cut || may_be_in_ring(state, fence.target)) return;
   if (has_lost_other_node(state, fence)) return;
+  if (sign_of_life(state, fence.target.node)) return;
   NodeState& node = state.nodes.at(fence.target.node);
   const Duration wait = power_cut_wait(state, fence.target.node, level);
   // A node that leaves only during the final barrier has outlived the devices' timeout.
