@@ -104,7 +104,7 @@ class BoundsWalk {
     const bool is_free = format.kind == schema::Kind::text || format.kind == schema::Kind::path ||
                          format.kind == schema::Kind::label_value;
     // The loader also requires that a time zone exists.
-    if (is_free && path != "cluster.time_zone")
+    if (is_free && !path.ends_with(".time_zone"))
       expect(member, std::string(format.max, '/'), path, true);
     expect(member, std::string(format.max + 1, is_free ? '/' : 'x'), path, false);
   }
