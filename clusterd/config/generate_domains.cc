@@ -119,7 +119,7 @@ class VmCompletion {
   }
 
   void complete_hardware(Resources size) {
-    // A VM that had its own XML keeps its identity, which may tell its age.
+    // A VM that had its own XML keeps its identity, which may show its age.
     if (stored_ != nullptr && hardware_.uuid.empty())
       hardware_.uuid = stored_->domain.uuid.uuid.str();
     const bool is_old =

@@ -376,7 +376,7 @@ void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Not
   }
 }
 
-// The test domain says nothing about the hardware of the running guests, so a forecast adds that.
+// The test domain shows nothing about the hardware of the running guests, so a forecast adds that.
 void examine_guest_hardware(const Options& options, const std::string& node, Checks& checks) {
   const ControlReply reply = send_request(options, WhatIf{.drain = {node}});
   if (reply.payload.empty()) {

@@ -29,7 +29,7 @@ namespace clusterd::libvirt {
     const std::string& name, pid_t qemu, const std::string& status_directory = kStatusDirectory,
     const std::string& proc_directory = "/proc");
 
-// The calls to libvirt that have outlasted the report of their migration. Until such a call
+// The calls to libvirt that continue after the report of their migration. Until such a call
 // returns, libvirt may describe the domain as paused. Thread-safe.
 class Departures {
  public:

@@ -11,7 +11,7 @@ def kill_daemon(cluster, name):
     if cluster.topology.tier == "namespaces":
         cluster.node(name).kill_service("clusterd")
     else:
-        cluster.node(name).shell("systemctl kill --kill-whom=main --signal=KILL clusterd")
+        cluster.node(name).shell("kill -KILL $(systemctl show --value -p MainPID clusterd)")
 
 
 def cut_network(cluster, name):

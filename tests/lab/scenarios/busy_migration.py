@@ -102,7 +102,7 @@ def stalled_network(scenario, guest, target):
     since = last_event(cluster, "n1")
     start_migration(cluster, "vm1", target, via="n1")
     wait_until(lambda: busy_guest.job_of(source, "vm1").get("memory_processed", 0) > 32 * MIB,
-               DEADLINE, "the copy is under way")
+               DEADLINE, "the copy is in progress")
     network.stall_migrations(cluster.topology, target, "c")
     scenario.measured("the cancellation", wait_until(
         lambda: has(events(cluster, "n1", since), "migration_abort_stalled"), 300,

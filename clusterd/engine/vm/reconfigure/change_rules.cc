@@ -252,7 +252,7 @@ std::vector<DefinitionReport::Pending> report_pending_changes(const ClusterState
   const ChangeRules rules(state, id, *host);
   DeclaredChanges changes = declared_changes(state, vm);
   for (const auto& one : offline_changes(vm)) {
-    // A guest that has booted without ever running an agent must look after its own hardware.
+    // A guest that has booted without ever running an agent must manage its own hardware.
     const ClusterTime since = vm.live.offline.at(device_of_change(one.first)).since;
     if (vm.guest.proven.agent || now < since + health_settings(state, vm).boot_grace) {
       changes.insert(one);
