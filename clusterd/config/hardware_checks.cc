@@ -23,8 +23,8 @@ namespace {
 // Returns why no host can start a VM with this much memory, or nullopt.
 std::optional<Notice> address_space_problem(const VmHardware& hardware, std::uint64_t memory,
                                             const HostDefaults& hosts) {
-  constexpr std::uint32_t kMaxGuestBits =
-      46;  // of guests and firmware with four levels of page tables
+  // The limit of guests and firmware with four levels of page tables.
+  constexpr std::uint32_t kMaxGuestBits = 46;
   if (lacks_address_bits(hardware, memory)) return notice::config_memory_needs_version();
   const std::uint32_t needed = needed_address_bits(hardware, memory);
   const std::uint32_t available =
