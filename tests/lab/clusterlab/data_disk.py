@@ -7,6 +7,7 @@ from .system import LabError
 
 SIZE = 512 << 20
 DEVICE = "/dev/vdb"
+NVME = "nvme"  # the name of the disk that plug_4kn_disk() adds
 BROKEN = {"node-name": "broken", "driver": "blkdebug", "image": {"driver": "null-co", "size": SIZE},
           "inject-error": [{"event": f"{kind}_aio", "iotype": kind} for kind in ("read", "write")]}
 
@@ -53,14 +54,13 @@ class DataDisk:
 
     def plug_4kn_disk(self):
         """Gives the running host an empty NVMe disk with 4096-byte sectors, until it is powered
-        off. Returns that disk, which cannot be made to fail."""
-        disk = DataDisk(self._directory, "nvme")
+        off. That disk cannot be made to fail."""
+        disk = DataDisk(self._directory, NVME)
         disk.replace()
         self._execute("blockdev-add", {"node-name": "nvme", "driver": "file",
                                        "filename": disk._path, "cache": {"no-flush": True}})
         self._execute("device_add", {"driver": "nvme", "drive": "nvme", "serial": "lab",
                                      "logical_block_size": 4096, "physical_block_size": 4096})
-        return disk
 
     def _switch_to(self, node):
         self._execute("blockdev-reopen", {"options": [_disk_on(node)]})

@@ -115,15 +115,16 @@ def manual_activation(lab):
 
 def stale_cache(lab):
     """A start drops the host's cache of the LUN, which the partition maps would keep."""
-    home, lun = lab.home, san.Lun(lab)
+    home, lun = lab.cluster.node("n1"), san.Lun(lab)  # the VM prefers that host
     read = f"dd if={san.DEVICE} bs=1M skip=60 count=1 status=none | tr -d '\\0'"
-    home.shell(read)
+    cached = home.shell(read)
     with lun.file.open("r+b") as file:  # as the guest would on another host
         file.seek(60 << 20)
-        file.write(b"newer")
-    expect(not home.shell(read), "the host reads its outdated cache")
+        file.write(f"{cached}+".encode())
+    expect(home.shell(read) == cached, "the host reads its outdated cache")
     lab.ctl("vm", "restart", VM, "--timeout", "300")
-    expect(lab.home is home and home.shell(read) == "newer", "the start has dropped it")
+    expect(lab.home is home, "the VM has started on n1")
+    expect(home.shell(read) == f"{cached}+", "the start has dropped the cache")
 
 
 def deletion(lab):
@@ -143,7 +144,7 @@ def deletion(lab):
 
 def use_4kn_disk(lab, node):
     """Creates the node's volume group again, on a new disk with 4096-byte sectors."""
-    node.data_disk = node.data_disk.plug_4kn_disk()
+    node.data_disk.plug_4kn_disk()
     node.shell("modprobe nvme; echo 1 >/sys/bus/pci/rescan")
     lab.wait(lambda: node.run(["test", "-b", NVME], check=False).returncode == 0, "it has the disk")
     node.shell(f"vgremove --yes {drbd.GROUP}; vgcreate {drbd.GROUP} {NVME}")
@@ -165,6 +166,8 @@ def large_sectors(lab):
                                                            image=IMAGE, size="16MiB"))
     expect(reply.returncode == 0, "the VM is accepted")
     lab.wait_state("healthy")
+    for node in (n1, n2):
+        node.data_disk = data_disk.DataDisk(node.directory, data_disk.NVME)
     volumes = [lab.volume(n1), lab.volume(n2)]
     lab.records = bios_guest.BiosRecords(lambda: volumes)
     lab.wait_write()
