@@ -77,7 +77,8 @@ void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterT
   NodeState& node = state.nodes.at(fence.target.node);
   const Duration wait = power_cut_wait(state, fence.target.node, level);
   // A node that leaves only during the final barrier has outlived the devices' timeout.
-  if (node.loss && node.loss->since > off_at + wait) return;
+  // Without a loss during this fence, the time at which it left is unknown.
+  if (!node.loss || node.loss->at < fence.id.index || node.loss->since > off_at + wait) return;
   for (auto& [device, known] : node.device_status) {
     if (!known.cuts_late || std::ranges::count(level, device) == 0) continue;
     known.power = Power::on;
