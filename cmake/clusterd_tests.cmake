@@ -139,7 +139,7 @@ endfunction()
 # Needs an optimized build.
 function(clusterd_seeds_tests)
   # In this range, each pair of workloads is active in at least two seeds.
-  add_test(NAME sim.seeds COMMAND clusterd-sim --seed 5410001 --seeds 300 --require-pairs)
+  add_test(NAME sim.seeds COMMAND clusterd-sim --seed 5410001 --seeds 350 --require-pairs)
   # In this one, a snapshot revert follows a change of a disk that the node cannot log.
   add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
   # In this one, the faults end while the cluster is disarmed, and a rule is then broken.
