@@ -34,7 +34,7 @@ SETTINGS = "/etc/clusterd/clusterd.yaml"
 EMULATION = "virt_type: qemu\n"
 DISK_BYTES = 4 << 20  # has the records of an hour
 PAGES_PER_MIB = 256
-PROBE_DEADLINE = 30.0
+PROBE_DEADLINE = 120.0  # the BIOS alone takes several seconds of processor time under nested KVM
 
 
 def write_image(path, used_mib=32, dirty_pages=8):
