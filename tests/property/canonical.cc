@@ -138,7 +138,7 @@ TEST_CASE("canonical property: a damaged message is rejected or is another valid
 
 TEST_CASE("canonical property: states survive a round trip, and damage is detected") {
   // A new member shifts the draws, so further seeds are used until enough states were valid.
-  constexpr std::uint64_t kSeeds = 150, kMaxSeeds = 400, kValidStates = 50;
+  constexpr std::uint64_t kSeeds = 150, kMaxSeeds = 800, kValidStates = 50;
   std::uint64_t valid = 0;
   for (std::uint64_t seed = 1; seed <= (valid < kValidStates ? kMaxSeeds : kSeeds); ++seed) {
     CAPTURE(seed);
