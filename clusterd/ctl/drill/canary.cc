@@ -84,7 +84,8 @@ bool Canary::is_own_volume(const std::string& volume) const {
 
 // A preemptible VM needs no reserve, and gives way to every other VM. Within the short window, each
 // crash is the first one, and is followed at once by a start on the same node.
-Failure Canary::declare(bool stays) {
+Failure Canary::declare(bool stays, const std::string& only) {
+  const std::vector<std::string> nodes = only.empty() ? plan_.nodes : std::vector{only};
   Json vm{{"description", "The canary of `clusterctl drill`, which deletes it at its end"},
           {"uuid", session_.canary().str()},
           {"memory", "64MiB"},
@@ -93,7 +94,7 @@ Failure Canary::declare(bool stays) {
           {"migration", stays ? "never" : "live"},
           {"shutdown_timeout", "100ms"},
           {"restart", {{"window", "100ms"}}},
-          {"placement", {{"allow", plan_.nodes}, {"prefer", Json::array({plan_.nodes.front()})}}}};
+          {"placement", {{"allow", nodes}, {"prefer", Json::array({nodes.front()})}}}};
   vm["disks"]["vda"] = disk();
   if (plan_.fault_tolerance) vm["fault_tolerant"] = is_fault_tolerant_;
   const std::string path = "vms." + name() + ".";

@@ -40,8 +40,9 @@ class Canary {
   Canary(DrillSession& session, const DrillHosts& hosts, const DrillPlan& plan)
       : session_(session), hosts_(hosts), plan_(plan) {}
 
-  // Declares the VM, or changes its declaration. With `stays`, a drain does not move it.
-  [[nodiscard]] Failure declare(bool stays);
+  // Declares the VM, or changes its declaration. With `stays`, a drain does not move it. If
+  // `only` is not empty, it may run on no other node.
+  [[nodiscard]] Failure declare(bool stays, const std::string& only = {});
 
   // Stops the VM, and starts it with or without fault tolerance. With it, the VM has no backup
   // policy and only its first interface.

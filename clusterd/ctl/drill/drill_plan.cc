@@ -132,6 +132,7 @@ std::optional<Notice> choose_nodes(const StatusReport& status, const DrillSetup&
     is_self_usable = is_self_usable || (is_online && node.name == self);
     if (!setup.nodes.empty() && unknown.erase(node.name) == 0) continue;
     (is_online ? plan.nodes : plan.skipped).push_back(node.name);
+    if (node.quarantined) plan.quarantined.insert(node.name);
   }
   if (!is_self_usable) return notice::drill_needs_host();
   if (!unknown.empty()) return notice::drill_node_unusable(*unknown.begin());

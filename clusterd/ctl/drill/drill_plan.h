@@ -17,6 +17,7 @@ struct DrillPlan {
   std::vector<std::string> nodes;    // online and able to run VMs; the drill's own node is first
   std::vector<std::string> skipped;  // the nodes that would be among them if they were online
   std::vector<std::string> without_copy;  // likewise, if they had a copy of the canary's mirror
+  std::set<std::string> quarantined;      // where a VM restarts only if it fits nowhere else
   std::string storage;
   std::string lun;  // empty unless the storage consists of LUNs
   std::vector<DeclaredNetwork> networks;

@@ -109,7 +109,17 @@ class VmSteps {
     return passed(notice::drill_migrated(source, canary_.state().verified));
   }
 
+  // A VM that crashes on a quarantined node would restart on another one.
   StepOutcome crash(const std::string& node) {
+    if (!plan_.quarantined.contains(node)) return restart(node);
+    if (Failure failure = canary_.declare(false, node)) return failed(*failure);
+    const StepOutcome outcome = restart(node);
+    if (session_.stop_reason()) return outcome;
+    const Failure failure = canary_.declare(false);
+    return failure && outcome.state == StepState::passed ? failed(*failure) : outcome;
+  }
+
+  StepOutcome restart(const std::string& node) {
     if (Failure failure = canary_.destroy()) return failed(*failure);
     if (Failure failure = canary_.await_records(Boot::next)) return failed(*failure);
     ClusterTime began;

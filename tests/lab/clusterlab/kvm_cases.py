@@ -91,12 +91,13 @@ def backup(lab):
 
 
 def drill(lab):
-    """The drill's canary runs on KVM too, and the fence of a node leaves the guest running."""
+    """The drill's canary runs on KVM too, and the fence of a node leaves the guest running. The
+    interrupted migrations have quarantined n1, which the drill must still prove."""
     reply = lab.cluster.ctl_json("n1", "drill", "--fence", "n3", "--spend-reserve", "--yes",
                                  timeout=4 * DEADLINE)
     drills.require_passed(reply, {
         *((step, node) for step in ("check", "migrate", "crash") for node in lab.cluster.nodes),
-        ("backup", "vault"), ("restore", "vault"), ("fence", "n3 by bmc-n3"), ("return", "n3")})
+        ("backup", "vault"), ("restore", "vault"), ("fence", "n3 by bmc-n3"), ("rejoin", "n3")})
     lab.wait_writing()
 
 

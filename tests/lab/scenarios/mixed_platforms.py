@@ -52,7 +52,8 @@ def drain(cluster, source, target, vms):
     forecast = predict_drain(cluster, source)
     expect({one["vm"]: one["to"] for one in forecast["migrations"]} == dict.fromkeys(vms, target),
            f"the forecast moves {list(vms)} to {target}: {forecast}")
-    reply = cluster.ctl_json(source, "node", "drain", source, timeout=2 * DEADLINE)
+    # Two drained nodes would cost the quorum if they were powered off.
+    reply = cluster.ctl_json(source, "node", "drain", source, "--force", timeout=2 * DEADLINE)
     failures = find(view.events(cluster, source), "migration_failed")
     expect(reply.returncode == 0 and not failures, f"the drain succeeds: {failures or reply}")
     view.wait_vms(cluster, source, dict.fromkeys(vms, target))
