@@ -383,18 +383,22 @@ void examine_guest_hardware(const Options& options, const std::string& node, Che
     return checks.add("migration", CheckResult::warning,
                       notice::doctor_migration_no_forecast(node));
   }
-  const auto names_any = [](const Notice& reason, const auto&... causes) {
-    return (reason.contains(causes) || ...);
+  // A notice that is read from JSON keeps only its text, so the codes are looked up in the JSON.
+  const auto names_any = [](const Json& reason, const auto&... causes) {
+    return std::ranges::any_of(reason.flatten(), [&](const Json& value) {
+      return ((value == std::string(causes.name)) || ...);
+    });
   };
-  const auto forecast = read_report<ForecastReport>(Json::parse(reply.payload));
-  for (const ForecastReport::Staying& one : forecast.staying) {
-    if (one.node == node && one.reason &&
-        names_any(*one.reason, notice::excluded_other_cpu_vendor, notice::excluded_other_processor,
-                  notice::excluded_running_cpu_features, notice::excluded_cpu_pool,
-                  notice::excluded_machine_type, notice::excluded_core_flag_added,
-                  notice::excluded_core_flag_missing)) {
+  const Json forecast = Json::parse(reply.payload);
+  for (const Json& one : forecast.at("staying")) {
+    if (field(one, "node") == node &&
+        names_any(one.at("reason"), notice::excluded_other_cpu_vendor,
+                  notice::excluded_other_processor, notice::excluded_running_cpu_features,
+                  notice::excluded_cpu_pool, notice::excluded_machine_type,
+                  notice::excluded_core_flag_added, notice::excluded_core_flag_missing)) {
       checks.add("migration", CheckResult::warning,
-                 notice::doctor_migration_vm_stays(one.vm, node, *one.reason));
+                 notice::doctor_migration_vm_stays(field(one, "vm"), node,
+                                                   field(one.at("reason"), "message")));
     }
   }
 }

@@ -27,7 +27,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 GENERATED = {"plain": {"vcpus": 2}, "model": {"cpu": "host-model"},
              "windows": {"os": "windows", "vcpus": 2, "cores_per_socket": 1}}
 # Only the backports accept a guest of Debian 12 that has several cores in a socket.
-WITH_CORES = {"version1": {"hardware_version": 1}, "desktop": {"os": "windows"}}
+WITH_CORES = {"version1": {"hardware_version": 1}, "desktop": {"os": "windows", "vcpus": 3}}
 # It has a feature that QEMU 10 has dropped.
 STRANDED = {"pcommit": {"cpu": "host-model", "cpu_features": ["-mpx"]}}
 
