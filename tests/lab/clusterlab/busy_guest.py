@@ -38,9 +38,10 @@ def _declaration(cluster, migration):
 
 
 class BusyGuest:
-    """Declares the VM `name`, which changes `used_mib` of its `memory_mib`, and starts it on n1."""
+    """Declares the VM `name`, which changes `used_mib` of its `memory_mib`, and starts it on n1.
+    `keys` are further keys of its declaration."""
 
-    def __init__(self, cluster, name, memory_mib, used_mib):
+    def __init__(self, cluster, name, memory_mib, used_mib, **keys):
         self.name, self._cluster = name, cluster
         self._bytes, self._pages = memory_mib * MIB, used_mib * MIB // PAGE
         image = f"{cluster.topology.directory}/{name}.raw"
@@ -50,7 +51,7 @@ class BusyGuest:
             cluster, storage={"shared": {"directory": cluster.topology.shared_directory + "/vms"}},
             vms={name: {"memory": f"{memory_mib}MiB", "placement": {"prefer": ["n1"]},
                         "disks": {"vda": {"image": image}},
-                        "networks": {"eth0": {"bridge": network.GUEST_BRIDGE}}}})
+                        "networks": {"eth0": {"bridge": network.GUEST_BRIDGE}}, **keys}})
         wait_vms(cluster, "n1", {name: "n1"}, DEADLINE)
         expect(kvm.is_accelerated(self.process()), "QEMU uses KVM")
         self.check()

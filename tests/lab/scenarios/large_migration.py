@@ -4,7 +4,8 @@
 
 GnuTLS renews its key after 2^24 records, which can crash a QEMU whose main connection carries the
 memory. The memory must therefore use the parallel channels. The guest changes its memory faster
-than it is copied, until the test permits a longer downtime.
+than it is copied, until the test permits a longer downtime. The default machine type has one such
+channel. With `--platform debian13`, the guest has a newer type, and therefore four.
 """
 
 import os
@@ -32,7 +33,9 @@ def body(scenario):
     busy_guest.prepare(cluster)
     # Only a declared timeout lets a copy continue that does not converge.
     busy_guest.set_migration(cluster, bandwidth=400, auto_converge=False, timeout=f"{LONGEST}s")
-    guest = busy_guest.BusyGuest(cluster, "big", memory_mib=1280, used_mib=1024)
+    is_new = cluster.topology.platform.startswith("debian13")
+    guest = busy_guest.BusyGuest(cluster, "big", memory_mib=1280, used_mib=1024,
+                                 **({"machine": "pc-q35-10.0"} if is_new else {}))
     source, since = cluster.node("n1"), last_event(cluster, "n1")
     # On a busy machine, the guest would otherwise fall behind the copy.
     for thread in pathlib.Path(f"/proc/{guest.process().pid}/task").iterdir():
@@ -55,8 +58,7 @@ def body(scenario):
     scenario.step(f"    {main} bytes on the main connection, and {channels} on the others")
     expect(sum(channels) >= AMOUNT, "the parallel channels have carried the memory")
     expect(main < AMOUNT // 100, "the main connection has carried next to nothing")
-    machine = re.search(r"machine='[\w-]+-(\d+)", source.run(["virsh", "dumpxml", "big"]).stdout)
-    expect(len(channels) == (4 if int(machine[1]) >= 9 else 1), "the channels fit QEMU's version")
+    expect(len(channels) == (4 if is_new else 1), "the channels fit the machine type")
     status = source.run(["virsh", "qemu-monitor-command", "big", "query-migrate-parameters"]).stdout
     expect(re.search(r'"tls-creds":"\w', status), f"QEMU uses TLS: {status}")
 
