@@ -79,9 +79,11 @@ def idle_host_reboots(lab):
     n2.wait_booted()
     lun.wait_mapped(n2)
     n2.shell("udevadm trigger --action=add --subsystem-match=block")  # the lab omits this at boot
+    lab.wait(lambda: n2.run(["test", "-e", f"/dev/{drbd.GROUP}/own"], check=False).returncode == 0,
+             "n2 activates its own volume")
     found = lun.activated(n2)
     expect(not found, f"n2 has activated nothing of the guest: {found}")
-    n2.shell(f"test -e /dev/{drbd.GROUP}/own; lvremove --yes {drbd.GROUP}/own")
+    n2.shell(f"lvremove --yes {drbd.GROUP}/own")
 
 
 def bare_paths(lab):
@@ -104,6 +106,7 @@ def manual_activation(lab):
     n2 = lab.cluster.node("n2")
     n2.shell(f"vgchange -ay {san.GROUP}")
     lab.wait_alarm("alarm_host_uses_disk", node="n2", device=san.DEVICE)
+    lab.wait(lambda: "n2" in lab.vm_status()["readiness"]["ready"], "n2 has the LUN again")
     lab.ctl("vm", "migrate", VM, "n2", "--timeout", "300")
     lab.wait_write()
     expect(lab.home is n2, "the VM runs on n2")
