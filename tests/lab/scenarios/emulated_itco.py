@@ -95,9 +95,10 @@ def isolate(lab, node, disturbance=None):
 
     def is_dead():
         return named(lab.status()["nodes"], node.name).get("state") == "dead"
-    wait_until(lambda: not node.powered or is_dead(), DEADLINE, f"{node.name} is reset", 2.0)
+    # A query of the host that is being reset would hang beyond the confirmation.
+    wait_until(lambda: not node.powered, DEADLINE, f"{node.name} is reset", 0.5)
     reset = time.monotonic() - isolated
-    expect(not node.powered and not is_dead(), "the host is reset before it is confirmed dead")
+    expect(not is_dead(), "the host is reset before it is confirmed dead")
     lab.scenario.measured(f"{node.name} was reset after", reset)
     with open(node.init_log, encoding="utf-8", errors="replace") as console:
         expect("sysrq: Resetting" in console.read(), "the reset was in software")
