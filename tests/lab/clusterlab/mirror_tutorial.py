@@ -46,7 +46,7 @@ REPLACEMENTS = {
     "10GiB": "16MiB --memory 64MiB --timeout 300",
     f"migrate {VM} n2": f"migrate {VM} n2 --timeout 300",
     "br0": network.GUEST_BRIDGE,
-    " --watch": "",
+    "status --watch": "status",
 }
 
 
