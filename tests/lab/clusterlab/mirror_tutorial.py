@@ -115,6 +115,7 @@ class MirrorTutorial:
         if " vm create " in command:
             self.lab.name, = (mirror["name"] for mirror in self.lab.status()["mirrors"]
                               if mirror["name"].startswith(f"{VM}-vda-"))
+            self.lab.volume_name = f"clusterd_{self.lab.name}"
 
     def _pull_cords(self, name):
         """Takes the power from the VM's host until the guest writes on the other one."""
