@@ -10,13 +10,19 @@
 #include "resource-agents/block/handover/handover.h"
 
 namespace clusterd::block {
+namespace {
+
+constexpr Duration kLongestWait{2000};
+// QEMU 10 reports one I/O error of a disk in each second, and may exit before the next report.
+constexpr Duration kErrorReportInterval{2000};
+
+}  // namespace
 
 // The two points at which an operation and its steps wait for each other.
 class BitmapCarrier::Rendezvous {
  public:
   // For the operation.
   VmOperationEnded perform(const Perform& operation) {
-    constexpr Duration kLongestWait{2000};
     std::unique_lock lock(mutex_);
     changed_.wait_for(lock, kLongestWait, [&] { return prepared_ || record_; });
     lock.unlock();
@@ -83,14 +89,31 @@ void log_lost_record(const JobRunner& runner, VmId vm, const std::string& cause)
 
 void BitmapCarrier::on_io_error(VmId vm) {
   const std::lock_guard lock(mutex_);
-  if (may_lack_write_.contains(vm)) may_lack_write_[vm] = true;
+  const auto now = libvirt::Clock::now();
+  std::erase_if(silent_until_, [&](const auto& one) { return one.second < now; });
+  silent_until_[vm] = now + kErrorReportInterval;
+  if (writes_.contains(vm)) writes_[vm] = Writes::may_be_missing;
+  writes_changed_.notify_all();
+}
+
+// While libvirt destroys a domain, it no longer passes on QEMU's events.
+void BitmapCarrier::on_domain_stopped(VmId vm, StopCause cause) {
+  const std::lock_guard lock(mutex_);
+  const auto found = writes_.find(vm);
+  if (found == writes_.end() || found->second != Writes::unproven) return;
+  const bool is_orderly = cause == StopCause::guest_shutdown || cause == StopCause::migrated;
+  found->second = is_orderly ? Writes::all_mirrored : Writes::may_be_missing;
+  writes_changed_.notify_all();
 }
 
 void BitmapCarrier::on_event_connection(bool up) {
   const std::lock_guard lock(mutex_);
   receives_events_ = up;
   if (up) return;
-  for (auto& [vm, may_lack_write] : may_lack_write_) may_lack_write = true;
+  for (auto& [vm, writes] : writes_) {
+    if (writes == Writes::unproven) writes = Writes::may_be_missing;
+  }
+  writes_changed_.notify_all();
 }
 
 // A forced stop does not wait at all.
@@ -151,16 +174,28 @@ VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& pe
     return ran ? outcome : ran;
   };
   std::unique_lock lock(mutex_);
-  may_lack_write_[vm] = !receives_events_;
+  const auto silent = silent_until_.find(vm);
+  const bool is_silent = silent != silent_until_.end() && libvirt::Clock::now() < silent->second;
+  writes_[vm] = receives_events_ && !is_silent ? Writes::unproven : Writes::may_be_missing;
   lock.unlock();
-  VmOperationEnded ended = run_beside(vm, steps, perform);
+  libvirt::Clock::time_point deadline;
+  VmOperationEnded ended = run_beside(vm, steps, [&] {
+    VmOperationEnded result = perform();
+    deadline = libvirt::Clock::now() + kLongestWait;
+    return result;
+  });
   lock.lock();
-  const auto may_lack_write = may_lack_write_.extract(vm);
+  writes_changed_.wait_until(lock, deadline, [&] {
+    return ended.changed_blocks.empty() || writes_[vm] != Writes::unproven;
+  });
+  const bool is_complete = writes_[vm] == Writes::all_mirrored;
+  writes_.erase(vm);
   lock.unlock();
-  if (ended.changed_blocks.empty() || (may_lack_write && !may_lack_write.mapped())) return ended;
+  if (ended.changed_blocks.empty() || is_complete) return ended;
   ended.changed_blocks.clear();
   if (const auto runner = runner_.lock()) {
-    log_lost_record(*runner, vm, "the guest had an I/O error, or libvirt's events were missed");
+    log_lost_record(*runner, vm,
+                    "the guest had an I/O error or was destroyed, or libvirt's events were missed");
   }
   return ended;
 }

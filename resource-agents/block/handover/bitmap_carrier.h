@@ -2,6 +2,7 @@
 // for them only briefly (D7). Steps that are late stay correct. Thread-safe.
 #pragma once
 
+#include <condition_variable>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -21,6 +22,9 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
   // libvirt does not repeat the I/O errors that occur while the connection is down. A record
   // therefore counts only if the connection was up during its whole operation.
   void on_event_connection(bool up) override;
+  // An operation can return before its I/O errors are reported. This event follows all of them, so
+  // a record counts only after it, and only if the guest has shut down or migrated.
+  void on_domain_stopped(VmId vm, StopCause cause) override;
 
   VmOperationEnded around(const DispatchStop& request, const Perform& perform) override;
   VmOperationEnded around(const DispatchMigration& request, const Perform& perform) override;
@@ -29,6 +33,7 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
 
  private:
   class Rendezvous;
+  enum class Writes { unproven, all_mirrored, may_be_missing };
   using Steps = std::function<Status(JobRunner&, libvirt::Session&, Rendezvous&)>;
 
   [[nodiscard]] VmOperationEnded hand_over(VmId vm, bool stops, const Perform& perform);
@@ -37,7 +42,9 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
   std::weak_ptr<JobRunner> runner_;
   std::mutex mutex_;
   bool receives_events_ = false;
-  std::map<VmId, bool> may_lack_write_;  // of the VMs that are being stopped or migrated
+  std::map<VmId, Writes> writes_;  // of the VMs that are being stopped or migrated
+  std::condition_variable writes_changed_;
+  std::map<VmId, libvirt::Clock::time_point> silent_until_;  // QEMU may hold back an I/O error
 };
 
 }  // namespace clusterd::block

@@ -109,6 +109,9 @@ void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   if (stopped || event == VIR_DOMAIN_EVENT_STARTED) agents.forget(vm);
   const bool definition = event == VIR_DOMAIN_EVENT_DEFINED || event == VIR_DOMAIN_EVENT_UNDEFINED;
   outbox.post(DomainChanged{vm, stop_cause(event, detail, by_signal), definition});
+  if (stopped && options.change_carrier) {
+    options.change_carrier->on_domain_stopped(vm, stop_cause(event, detail, by_signal));
+  }
   if (stopped) stops.stopped(vm);
 }
 

@@ -4,6 +4,7 @@
 
 #include <functional>
 
+#include "clusterd/model/outcome.h"
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/vm/vm.h"
 
@@ -19,6 +20,8 @@ class ChangeCarrier {
   // Reports whether libvirt's events are being received. They are not until the first call. Must
   // not block.
   virtual void on_event_connection(bool up) = 0;
+  // Reports libvirt's event for the end of the VM's QEMU process. Must not block.
+  virtual void on_domain_stopped(VmId vm, StopCause cause) = 0;
   // These add the change record to the result.
   [[nodiscard]] virtual VmOperationEnded around(const DispatchStop&, const Perform& perform) = 0;
   [[nodiscard]] virtual VmOperationEnded around(const DispatchMigration&,

@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
+#include <future>
+#include <thread>
 
 #include "clusterd/backup/backup_job.h"
 #include "clusterd/os/tool.h"
@@ -31,7 +33,7 @@ namespace {
 constexpr std::uint64_t kMebibyte = 1U << 20;
 
 std::uint64_t allocated(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   REQUIRE(::stat(path.c_str(), &status) == 0);
   return static_cast<std::uint64_t>(status.st_blocks) * 512;
 }
@@ -386,14 +388,43 @@ TEST_CASE("A failed write discards the change record, also if it has paused the 
   const auto migrate = [&](bool write_fails) {
     return carrier.around(request, [&] {
       if (write_fails) libvirt::report_io_error(handlers, request.vm, "virtio-disk0", action);
+      carrier.on_domain_stopped(request.vm, StopCause::migrated);
       VmOperationEnded ended;
       ended.changed_blocks["vda"].size = kMebibyte;
       return ended;
     });
   };
+  CHECK(migrate(false).changed_blocks.contains("vda"));
   CHECK(migrate(true).changed_blocks.empty());
   CHECK(disk == (action == VIR_DOMAIN_EVENT_IO_ERROR_PAUSE ? "" : "virtio-disk0"));
-  CHECK(migrate(false).changed_blocks.contains("vda"));
+  CHECK(migrate(false).changed_blocks.empty());  // QEMU may not have reported a further error yet
+}
+
+TEST_CASE("A change record waits for the events that libvirt sends after its operation") {
+  BitmapCarrier carrier;
+  carrier.on_event_connection(true);
+  DispatchMigration request;
+  request.records_changes = true;
+  const auto keeps_record = [&](const std::function<void()>& late_events) {
+    std::future<void> events;
+    const auto perform = [&] {
+      events = std::async(std::launch::async, [&] {
+        std::this_thread::sleep_for(Duration(50));
+        late_events();
+      });
+      VmOperationEnded ended;
+      ended.changed_blocks["vda"].size = kMebibyte;
+      return ended;
+    };
+    return !carrier.around(request, perform).changed_blocks.empty();
+  };
+  CHECK(keeps_record([&] { carrier.on_domain_stopped(request.vm, StopCause::migrated); }));
+  CHECK_FALSE(keeps_record([&] { carrier.on_domain_stopped(request.vm, StopCause::destroyed); }));
+  CHECK_FALSE(keeps_record([] {}));
+  CHECK_FALSE(keeps_record([&] {
+    carrier.on_io_error(request.vm);
+    carrier.on_domain_stopped(request.vm, StopCause::migrated);
+  }));
 }
 
 }  // namespace
