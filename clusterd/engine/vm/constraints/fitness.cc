@@ -251,6 +251,17 @@ Fitness evaluate(CheckSet rows, const PlacementVm& vm, const PlacementNode& node
 }
 
 }  // namespace table
+
+// No other node may have the overlays of an interrupted instant restore, and their merge starts no
+// guest.
+bool may_merge_drained(const ClusterState& state, const VmState& vm, NodeId node) {
+  constexpr std::uint32_t kDrainedMergeLevel = 4;
+  const NodeState& record = state.nodes.at(node);
+  return state.feature_level >= kDrainedMergeLevel && vm.disks.restore &&
+         vm.disks.restore->overlay_node == node && !is_shutting_down(record) && !record.power &&
+         !node_problem(state, node);
+}
+
 }  // namespace
 
 NodePurpose purpose_of_move(Cause cause, bool live) {
@@ -368,7 +379,9 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
     const bool joins = no->kind == ExclusionKind::maintenance && purpose == NodePurpose::start &&
                        known != state.vms.end() &&
                        may_join_drained_group(state, Relations(state.config).of(vm), vm, node, now);
-    if (!joins) return no;
+    const bool merges = no->kind == ExclusionKind::maintenance && purpose == NodePurpose::restore &&
+                        known != state.vms.end() && may_merge_drained(state, known->second, node);
+    if (!joins && !merges) return no;
   }
   const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
   if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
