@@ -16,8 +16,9 @@ namespace {
 
 using SteadyClock = std::chrono::steady_clock;
 
-// A stopped VM gets no bitmap. Its point is named BITMAP.sDISKS-RANDOM after one that it already
-// has. DISKS has a digit for each disk, which is 1 if that disk has the bitmap.
+// A stopped VM gets no bitmap. Its point is named BITMAP.sDISKS-IMAGES-RANDOM after one that it
+// already has. DISKS has a digit for each disk, which is 0 if that disk lacks the bitmap, 2 if it
+// is among SourceState::unstamped, and else 1. IMAGES is SourceState::images.
 constexpr const char* kStoppedMark = ".s";
 constexpr Duration kLongestHashTime{60'000};  // for one page of a comparison
 constexpr Duration kFirstBusyPause{25};
@@ -38,11 +39,16 @@ std::string bitmap_of_point(const std::string& point) {
 
 // A disk without the bitmap may have been an overlay. If that is discarded, the bitmap of its
 // backing file reappears, but lacks the overlay's writes, which the point has (D5).
-bool bitmap_covers_disk(const std::string& point, std::size_t disk) {
+// After a rollback of the storage, the bitmap itself can lack writes that the point has. The images
+// must therefore be the same. Nothing shows that for a device, whose bitmap counts only for the
+// sender of the point (`is_own`), and thus only until the VM starts.
+bool bitmap_covers_disk(const std::string& point, std::size_t disk, const std::string& images,
+                        bool is_own) {
   const std::size_t mark = point.find(kStoppedMark);
   if (mark == point.npos) return true;
+  if (point.find("-" + images + "-", mark) == point.npos) return false;
   const std::size_t digit = mark + std::string_view(kStoppedMark).size() + disk;
-  return digit < point.size() && point[digit] == '1';
+  return digit < point.size() && (point[digit] == '1' || (point[digit] == '2' && is_own));
 }
 
 bool all_disks_have(const SourceState& state, const std::string& bitmap) {
@@ -273,7 +279,8 @@ bool DeltaSender::is_tracked(const SourceState& state, const std::string& id) co
   const auto known = replica_->disks.find(id);
   const auto number = static_cast<std::size_t>(std::distance(replica_->disks.begin(), known));
   return known != replica_->disks.end() && known->second == state.sizes.at(id) &&
-         state.bitmaps.at(id).contains(base_bitmap()) && bitmap_covers_disk(replica_->base, number);
+         state.bitmaps.at(id).contains(base_bitmap()) &&
+         bitmap_covers_disk(replica_->base, number, state.images, stopped_point_ == replica_->base);
 }
 
 // Continues the unfinished delta if that is possible, and else begins a new one.
@@ -304,14 +311,16 @@ void DeltaSender::place_round(Round& round, const SourceState& state) {
     bookmark.compares = must_compare() || std::ranges::none_of(state.sizes, [&](const auto& disk) {
                           return is_tracked(state, disk.first);
                         });
-    // A rollback of the storage can make a stopped VM's bitmap forget writes. The bitmap therefore
-    // stands only for the first point after the stop, and a later change costs a comparison.
+    // The bitmap stands only for the first point after the stop.
     const std::string bitmap = base_bitmap();
     std::string digits;
-    for (const auto& disk : state.bitmaps) digits += disk.second.contains(bitmap) ? '1' : '0';
-    const bool is_held = digits.find('1') != digits.npos;
+    for (const auto& [id, bitmaps] : state.bitmaps) {
+      digits += !bitmaps.contains(bitmap) ? '0' : state.unstamped.contains(id) ? '2' : '1';
+    }
+    const bool is_held = digits.find_first_not_of('0') != digits.npos;
     if (!source_.active() && is_held && bitmap == replica_->base && !final_) {
-      point = fmt::format("{}{}{}-{}", bitmap, kStoppedMark, digits, point);
+      point = fmt::format("{}{}{}-{}-{}", bitmap, kStoppedMark, digits, state.images, point);
+      stopped_point_ = point;
     }
   }
   bookmark.round = random_name();

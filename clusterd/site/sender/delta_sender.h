@@ -163,6 +163,7 @@ class DeltaSender {
   Duration clock_difference_{0};
   // Names the reading of a stopped VM whose files had the stamp `second`.
   std::pair<std::string, std::string> reading_;
+  std::string stopped_point_;  // the last name that this sender has made from a bitmap's
   std::string hashed_base_;
   ClusterTime hashed_since_;                    // none of the pages is older
   std::map<std::string, HashPage> hash_pages_;  // the latest of each disk, at `hashed_base_`

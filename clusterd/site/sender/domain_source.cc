@@ -20,6 +20,8 @@
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/operations/image_stamps.h"
 
 namespace clusterd::site {
 namespace {
@@ -36,7 +38,7 @@ constexpr const char* kNoStamp = "-;";
 // set.
 std::string file_stamp(const std::string& path, bool mark_new) {
   const ActingAs acting(stand_in_for_root(path));
-  struct stat status {};
+  struct stat status{};
   if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return kNoStamp;
   const auto modified = std::chrono::seconds(status.st_mtim.tv_sec) +
                         std::chrono::nanoseconds(status.st_mtim.tv_nsec);
@@ -232,6 +234,7 @@ class ActiveSource final : public DomainSource {
     auto running = read_running_domain(domain.value().get(), sent);
     if (!running) return running.error();
     state.domain = std::move(running).value();
+    state.images = libvirt::read_domain_facts(xml_).images;
     state.stamp =
         fmt::format("{};", digest_of(to_bytes(std::pair(state.layout, state.domain))).value);
     // After a migration, QEMU loads an image's tables and bitmaps only when the guest is resumed.
@@ -343,6 +346,12 @@ class StoppedSource final : public DomainSource {
       if (state.stamp.ends_with(kNoStamp)) state.stamp_covers_disks = false;
     }
     if (state.stamp + block::digest_backing_files(backing_files_) == state_.stamp) return state_;
+    const auto stamps = libvirt::stamp_images(context_.session.connection(), xml_);
+    state.images = stamps.digest;
+    for (const block::DiskImage& image : images_) {
+      if (image.driver() != "qcow2" || stamps.targets.contains(image.target)) continue;
+      state.unstamped.insert(to_string(disks_.at(image.target).id));
+    }
     Status inspected = ok_status();
     std::vector<std::string> backing_files;
     const Status ran = run_job([&](JobContext& job) {

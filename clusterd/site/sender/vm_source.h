@@ -33,6 +33,9 @@ struct SourceState {
   bool stamp_covers_disks = false;  // the VM is stopped, and all its images are regular files
   PointDisks layout{};              // as in DeltaManifest
   std::string domain{};             // as in PutPart
+  // ImageStamps::digest of the images as they are, or as they were before an active VM started.
+  std::string images{};
+  std::set<std::string> unstamped{};  // the qcow2 disks of a stopped VM that `images` lacks
 };
 
 // Reports to another thread whether the data that a read has packed so far is correct.

@@ -77,6 +77,14 @@ void keep_tpm_state(pugi::xml_document& document) {
   }
 }
 
+// The threads themselves stay, because <cputune> may name them. The guest sees no difference.
+void drop_io_threads(const pugi::xml_document& document) {
+  for (const auto& found : document.select_nodes("/domain/devices/*/driver")) {
+    found.node().remove_attribute("iothread");
+    found.node().remove_child("iothreads");
+  }
+}
+
 constexpr const char* kDiskActivation = "blockdev-set-active";
 
 // Sets whether libvirt must ignore that QEMU can activate the disks of a paused guest. An older
@@ -152,16 +160,20 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
   }
   keep_tpm_state(document);
   hide_disk_activation(domain, false);
-  write_operation(domain, tag.op).append_attribute("generation") =
-      std::to_string(tag.generation.value).c_str();
+  if (tag.drops_io_threads) drop_io_threads(document);
+  auto operation = write_operation(domain, tag.op);
+  operation.append_attribute("generation") = std::to_string(tag.generation.value).c_str();
+  if (!tag.images.empty()) operation.append_attribute("images") = tag.images.c_str();
   return xml_text(document);
 }
 
-std::string prepare_incoming_xml(const std::string& xml, OpId op, bool activates_early) {
+std::string prepare_incoming_xml(const std::string& xml, OpId op, bool activates_early,
+                                 bool drops_io_threads) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size()) || !document.child("domain")) return {};
   keep_tpm_state(document);
   hide_disk_activation(document.child("domain"), activates_early);
+  if (drops_io_threads) drop_io_threads(document);
   write_operation(document.child("domain"), op);
   return xml_text(document);
 }
@@ -212,6 +224,7 @@ DomainFacts read_domain_facts(const std::string& xml) {
     const auto epoch = parse_number(node.attribute("epoch"));
     const auto index = parse_number(node.attribute("index"));
     if (epoch && index) facts.started_by = OpId{Epoch(*epoch), LogIndex(*index)};
+    facts.images = node.attribute("images").value();
   }
   for (const auto& channel : domain.child("devices").children("channel")) {
     const auto target = channel.child("target");

@@ -22,6 +22,8 @@ struct StartTag {
   std::string name;
   Generation generation;
   bool reports_panics = false;
+  bool drops_io_threads = false;  // see aborts_with_io_threads()
+  std::string images{};           // ImageStamps::digest
 };
 
 // Returns the XML with which a declared domain is created as a transient domain. The changes are:
@@ -31,6 +33,7 @@ struct StartTag {
 // - on_crash preserves the guest or dumps its core. The cluster decides on a restart.
 // - With `tag.reports_panics`, a panic device is added if the machine supports one.
 // - io_uring, whose writes can land undetected after a killed QEMU has exited, becomes 'threads'.
+// - With `tag.drops_io_threads`, no disk or controller uses an I/O thread.
 // - Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state.
 // - The capability that prepare_incoming_xml() may have hidden from an adopted domain is restored.
 // Fails if the XML is not a domain or has a different UUID.
@@ -49,11 +52,17 @@ enum class GuestFailure { panic, watchdog };
   return version >= 11'001'000 && version < 12'000'000;
 }
 
+// Returns whether this version of QEMU, as virConnectGetVersion() encodes it, can abort when a disk
+// in an I/O thread is drained during a capture (docs/design/backups.md#captures).
+[[nodiscard]] constexpr bool aborts_with_io_threads(unsigned long version) {
+  return version < 10'000'000;
+}
+
 // Returns the XML of an incoming migration with `op` in its metadata and with persistent TPM state.
 // If the target `activates_early`, the XML also keeps it from the disks until the guest is resumed.
-// Returns an empty string if the XML is not a domain.
+// For `drops_io_threads`, see StartTag. Returns an empty string if the XML is not a domain.
 [[nodiscard]] std::string prepare_incoming_xml(const std::string& xml, OpId op,
-                                               bool activates_early);
+                                               bool activates_early, bool drops_io_threads = false);
 
 // Returns the XML of a running domain without the element with which prepare_incoming_xml() hides
 // a capability, so that it can be declared. Other XML, even invalid XML, is returned unchanged.
@@ -65,6 +74,7 @@ enum class GuestFailure { panic, watchdog };
 
 struct DomainFacts {
   std::optional<OpId> started_by;
+  std::string images;              // StartTag::images; empty after a migration
   bool emulated = false;           // QEMU emulates the processor, without KVM
   bool agent_connected = false;    // the guest has opened the agent's channel
   std::set<std::string> macs;      // in lower case

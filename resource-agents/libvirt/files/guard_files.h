@@ -155,6 +155,10 @@ class HookFlag {
   [[nodiscard]] static HookFlag early_activation(const std::string& run_dir) {
     return {run_dir, "early-activation"};
   }
+  // The daemon has found a QEMU for which aborts_with_io_threads() holds.
+  [[nodiscard]] static HookFlag no_io_threads(const std::string& run_dir) {
+    return {run_dir, "no-io-threads"};
+  }
 
   // These two fail on an I/O error.
   [[nodiscard]] Status set() const;

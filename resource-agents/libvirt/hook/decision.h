@@ -34,6 +34,7 @@ struct GuardFiles {
   std::function<FilePresence()> any_protection;
   std::function<FilePresence(const Uuid&)> revert_permit{};
   bool activates_disks_early = false;
+  bool drops_io_threads = false;
 };
 
 struct Call {
@@ -83,7 +84,9 @@ struct Decision {
   const std::string xml(call.xml);
   const auto grant = files.grant(*uuid);
   if (grant && call.operation == "migrate") {
-    return {true, "", libvirt::prepare_incoming_xml(xml, *grant, files.activates_disks_early)};
+    return {true, "",
+            libvirt::prepare_incoming_xml(xml, *grant, files.activates_disks_early,
+                                          files.drops_io_threads)};
   }
   if (grant && libvirt::read_domain_facts(xml).started_by == grant) return {};
   // The XML of a snapshot has the metadata of the run in which it was taken, which proves nothing.

@@ -48,7 +48,7 @@ const char kReverts[] = CLUSTERD_RUN_DIR "/reverts";
 const char kDomainLogs[] = "/var/log/libvirt/qemu";
 
 FilePresence presence_of(const std::string& path) {
-  struct stat found {};
+  struct stat found{};
   if (::stat(path.c_str(), &found) == 0) return FilePresence::present;
   return errno == ENOENT || errno == ENOTDIR ? FilePresence::absent : FilePresence::unreadable;
 }
@@ -127,7 +127,8 @@ int main(int argc, char** argv) {
       [](const Uuid& uuid) { return read_grant(std::string(kGrants) + "/" + uuid.str()); },
       any_protection,
       [](const Uuid& uuid) { return presence_of(std::string(kReverts) + "/" + uuid.str()); },
-      clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set()};
+      clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set(),
+      clusterd::libvirt::HookFlag::no_io_threads(CLUSTERD_RUN_DIR).is_set()};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
     make_room_for_start(call, files);

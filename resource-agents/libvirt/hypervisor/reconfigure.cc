@@ -11,6 +11,7 @@
 #include "resource-agents/libvirt/guest/agent_calls.h"
 #include "resource-agents/libvirt/guest/guest_units.h"
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
+#include "resource-agents/libvirt/inventory/io_threads.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -206,9 +207,12 @@ ReconfigurationEnded change_domain(Session& session, const Ticket& ticket,
                                    const DispatchReconfiguration& request,
                                    Clock::time_point deadline) {
   const Status connected = session.ensure(deadline);
-  const auto xml = connected
-                       ? prepare_domain_xml(request.xml, {request.op, request.vm, request.name, {}})
-                       : Result<std::string>(connected.error());
+  const auto xml =
+      connected
+          ? prepare_domain_xml(
+                request.xml,
+                {request.op, request.vm, request.name, {}, false, must_drop_io_threads(session)})
+          : Result<std::string>(connected.error());
   if (!xml) return fail_all_changes(request, {ChangeError::failed, xml.error().message});
   list_volumes_of(session.connection(), xml.value());
   DomainChanger changer(session, ticket, request.vm, xml.value());

@@ -6,6 +6,7 @@
 
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
+#include "resource-agents/libvirt/inventory/io_threads.h"
 
 namespace clusterd::libvirt {
 
@@ -50,6 +51,8 @@ Status HookCheck::describe_libvirt(Session& session) const {
                    [&] { return virConnectGetLibVersion(session.connection(), &version); }) < 0) {
     return last_error("cannot read the version of libvirt");
   }
+  Status noted = must_drop_io_threads(session) ? no_io_threads_.set() : no_io_threads_.clear();
+  if (!noted) return noted;
   return activates_disks_early(version) ? early_activation_.set() : early_activation_.clear();
 }
 
@@ -65,7 +68,7 @@ bool HookCheck::is_due() const {
 std::string HookCheck::circumstances() const {
   std::string text = fmt::format("{} {}", connections_.load(), unknown_status_.is_set());
   for (const std::string& path : {hook_, hook_.substr(0, hook_.rfind('/'))}) {
-    struct stat found {};
+    struct stat found{};
     if (::stat(path.c_str(), &found) != 0) continue;
     text += fmt::format(" {}.{}", found.st_ctim.tv_sec, found.st_ctim.tv_nsec);
   }

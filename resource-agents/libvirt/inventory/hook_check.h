@@ -21,7 +21,8 @@ class HookCheck {
       : hook_(std::move(hook)),
         probes_(uri.starts_with("qemu")),
         unknown_status_(HookFlag::unknown_status(run_dir)),
-        early_activation_(HookFlag::early_activation(run_dir)) {}
+        early_activation_(HookFlag::early_activation(run_dir)),
+        no_io_threads_(HookFlag::no_io_threads(run_dir)) {}
 
   // Returns the problem, if there is one. Calls libvirt, and can block, only if is_due().
   // Precondition: `session` is connected.
@@ -39,6 +40,7 @@ class HookCheck {
   const bool probes_;
   const HookFlag unknown_status_;
   const HookFlag early_activation_;
+  const HookFlag no_io_threads_;
   std::atomic<unsigned> connections_{0};
   mutable std::mutex mutex_;
   std::optional<std::string> verified_;  // guarded by mutex_: circumstances() of the last success

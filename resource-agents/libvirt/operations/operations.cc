@@ -15,9 +15,11 @@
 #include "resource-agents/libvirt/connection/pool_volumes.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/guest/agent_calls.h"
+#include "resource-agents/libvirt/inventory/io_threads.h"
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 #include "resource-agents/libvirt/operations/classify_error.h"
+#include "resource-agents/libvirt/operations/image_stamps.h"
 #include "resource-agents/libvirt/operations/instant_disks.h"
 #include "resource-agents/libvirt/operations/page_cache.h"
 
@@ -199,7 +201,8 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
   if (xml && request.instant) xml = with_instant_disks(session.run_dir(), request.vm, xml.value());
   if (xml) {
     xml = prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation,
-                                           request.reports_panics});
+                                           request.reports_panics, must_drop_io_threads(session),
+                                           stamp_images(session.connection(), xml.value()).digest});
   }
   if (xml && !request.replicated_disk.empty()) {
     xml = domain::primary_domain(xml.value(), request.replicated_disk);

@@ -121,6 +121,8 @@ struct Bench final : VmSource {
   Contents captured;  // as they were at the last read
   std::map<std::string, std::set<std::string>> bitmaps;
   bool running = true;
+  std::string images_at_start;
+  bool on_devices = false;  // no stamp covers the images
   bool stays_stopped = true;
   bool written = false;  // since the newest bitmap
   int reads = 0;
@@ -162,6 +164,7 @@ struct Bench final : VmSource {
   }
 
   void restart() {
+    if (images) images_at_start = images->inspect().value().images;
     sender.emplace(*this,
                    SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
                                [](Duration) { return true; }, [](BackupProgress) {},
@@ -240,6 +243,11 @@ struct Bench final : VmSource {
   Result<SourceState> inspect() override {
     SourceState state = images->inspect().value();
     if (running) state.stamp.clear();
+    if (running) state.images = images_at_start;
+    if (on_devices) {
+      state.images.clear();
+      for (const auto& disk : state.sizes) state.unstamped.insert(disk.first);
+    }
     if (running && !written) state.unchanged_since = bitmaps["vda"];
     return state;
   }
@@ -503,6 +511,40 @@ TEST_CASE("a stopped VM is read once, again for its final delta, and keeps its b
     CHECK(bench.reads == reads + 1);
     CHECK(bench.peer.last.manifest.is_final);
   }
+  CHECK(bench.peer.hash_queries == 0);
+}
+
+TEST_CASE("a rollback of a stopped VM's image reaches the replica") {
+  Bench bench;
+  const auto [starts, on_devices] =
+      GENERATE(std::pair(false, false), std::pair(true, false), std::pair(true, true));
+  bench.on_devices = on_devices;
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  const Contents before = bench.disks;
+  run({"cp", "-p", bench.path("vda"), bench.path("snapshot")});
+  bench.write("vda", 0, 4096);
+  bench.running = false;
+  bench.restart();
+  CHECK(bench.replicate() == 4096);
+
+  run({"cp", "-p", bench.path("snapshot"), bench.path("vda")});
+  bench.disks = before;
+  bench.running = starts;
+  if (starts) bench.restart();
+  bench.replicate();
+}
+
+TEST_CASE("the final delta of a qcow2 image on a device needs no comparison") {
+  Bench bench;
+  bench.on_devices = true;
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  bench.running = false;
+  bench.restart();
+  bench.replicate();
+  bench.sender->require_final();
+  bench.replicate();
   CHECK(bench.peer.hash_queries == 0);
 }
 

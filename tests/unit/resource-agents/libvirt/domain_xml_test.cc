@@ -97,6 +97,30 @@ TEST_CASE("domain xml: io_uring is replaced, because its writes can outlive a ki
   CHECK(contains(xml.value(), "<driver io=\"native\"/>"));
 }
 
+TEST_CASE("domain xml: no disk uses an I/O thread on a QEMU that can abort with one") {
+  CHECK(aborts_with_io_threads(7'002'022));
+  CHECK_FALSE(aborts_with_io_threads(10'000'013));
+  const std::string declared = domain(
+      "<iothreads>1</iothreads><devices><disk><driver iothread='1'/></disk>"
+      "<controller type='scsi'><driver iothread='1'/></controller></devices>");
+  StartTag start = tag();
+  start.drops_io_threads = GENERATE(false, true);
+  for (const std::string& xml :
+       {prepare_domain_xml(declared, start).value(),
+        prepare_incoming_xml(declared, {}, false, start.drops_io_threads)}) {
+    CHECK(contains(xml, "iothread=") != start.drops_io_threads);
+    CHECK(contains(xml, "<iothreads>1"));
+  }
+}
+
+TEST_CASE("domain xml: the stamp of the images lasts from a start until a migration") {
+  StartTag start = tag();
+  start.images = "abc";
+  const std::string xml = prepare_domain_xml(domain(""), start).value();
+  CHECK(read_domain_facts(xml).images == "abc");
+  CHECK(read_domain_facts(prepare_incoming_xml(xml, {}, false)).images.empty());
+}
+
 TEST_CASE("domain xml: an old operation is replaced and other metadata is kept") {
   const auto xml = prepare_domain_xml(
       domain("<metadata><c:operation xmlns:c='urn:clusterd:metadata:1' epoch='1' index='1'/>"
