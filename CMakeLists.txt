@@ -116,9 +116,9 @@ clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE EXCLUDE files/*.c
   DEPENDS ${edge} os domain libvirt_files
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
        PkgConfig::gnutls ZLIB::ZLIB nlohmann_json::nlohmann_json)
-# The probes include libvirt/guest/guest_agent.h, but link nothing from that folder.
+# The probes include two headers of resource-agents/libvirt, but link nothing from that folder.
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
-  LIBS CURL::libcurl PkgConfig::gnutls nlohmann_json::nlohmann_json Threads::Threads)
+  LIBS CURL::libcurl PkgConfig::gnutls PkgConfig::mnl nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
   DEPENDS ${edge} domain os os_helper agent_libvirt agent_nfs
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls

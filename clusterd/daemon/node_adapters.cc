@@ -18,6 +18,7 @@
 #include "resource-agents/colo/colo_driver.h"
 #include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 
 namespace clusterd::node_daemon {
 namespace {
@@ -26,6 +27,13 @@ probes::GuestProberOptions prober_options(metrics::MetricsExporter& metrics) {
   probes::GuestProberOptions options;
   options.seed = std::random_device{}();
   options.read_links = corosync::read_link_addresses;
+  options.read_interfaces =
+      [](VmId vm, const std::string& name) -> Result<std::vector<libvirt::GuestInterface>> {
+    const auto domain = libvirt::find_recorded_domain(vm, name);
+    if (!domain) return domain.error();
+    if (!domain.value()) return Error{"libvirt has no status file for the VM"};
+    return domain.value()->interfaces;
+  };
   options.counted = [&metrics](const char* outcome) { metrics.count_guest_check(outcome); };
   options.timed = [&metrics](const char* check, double seconds) {
     metrics.observe(metrics::Timed::guest_check, check, seconds);

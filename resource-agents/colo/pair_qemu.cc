@@ -34,21 +34,12 @@ constexpr int kMaxDepth = 64;
 int connect_to_monitor(const Descriptor& socket, const Descriptor& directory) {
   const Descriptor file(::openat(directory.get(), kMonitor, O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (!file && errno != ENOENT) throw_system_error("cannot open QEMU's monitor");
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file.get(), &status) != 0 || !S_ISSOCK(status.st_mode)) return ENOTSOCK;
   sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
   fmt::format_to_n(address.sun_path, sizeof address.sun_path - 1, "/proc/self/fd/{}", file.get());
   const auto* generic = reinterpret_cast<const sockaddr*>(&address);
   return ::connect(socket.get(), generic, sizeof address) == 0 ? 0 : errno;
-}
-
-// A VM may have been declared again under another name than that of its running domain.
-std::optional<libvirt::RecordedDomain> find_recorded_domain(VmId vm, const std::string& name) {
-  if (auto named = libvirt::recorded_domain(name); named && named->vm == vm) return named;
-  for (libvirt::RecordedDomain& other : require(libvirt::recorded_domains())) {
-    if (other.vm == vm) return std::move(other);
-  }
-  return std::nullopt;
 }
 
 Json value_of_reply(const std::string& command, const Json& reply) {
@@ -71,7 +62,7 @@ std::optional<Failure> catch_failure(const std::function<void()>& steps) {
 }
 
 PairQemu::PairQemu(VmId vm, const std::string& name) {
-  const auto recorded = find_recorded_domain(vm, name);
+  const auto recorded = require(libvirt::find_recorded_domain(vm, name));
   if (!recorded || !libvirt::open_qemu(*recorded)) {
     throw Failure{closed, "the domain " + name + " has no QEMU process"};
   }
@@ -260,7 +251,7 @@ void PairQemu::write_secret(const std::string& file, std::string_view content) c
   remove_file(file);
   const Descriptor created(
       ::openat(directory_.get(), file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  struct stat owner {};
+  struct stat owner{};
   if (!created || !write_fully(created.get(), 0, content) ||
       ::fstat(directory_.get(), &owner) != 0 ||
       ::fchown(created.get(), owner.st_uid, owner.st_gid) != 0) {

@@ -77,6 +77,12 @@ std::string RejectedAddress::message() const {
       return rejected("belongs to a fence device");
     case Reason::outside_networks:
       return rejected("is outside health.networks");
+    case Reason::other_machine:
+      return rejected("belongs to a MAC address that the VM does not have");
+    case Reason::other_network:
+      return "the guest's address " + address +
+             " is not on a network that the VM shares with its node, so it cannot be verified; set "
+             "health.address or health.networks";
     case Reason::unverifiable:
       break;
   }

@@ -24,7 +24,9 @@ struct RejectedAddress {
     node,             // of any node, including every interface of this host
     fence_device,
     outside_networks,  // of health.networks
-    unverifiable,      // the addresses of the nodes and fence devices are not all known
+    other_machine,     // see AddressOwner
+    other_network,
+    unverifiable,  // a query has failed, such as that for the addresses of the fence devices
   };
 
   Reason reason = Reason::invalid;

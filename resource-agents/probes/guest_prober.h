@@ -13,11 +13,13 @@
 #include <memory>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest/guest_agent.h"
+#include "resource-agents/libvirt/inventory/guest_interface.h"
 
 namespace clusterd::probes {
 
@@ -38,7 +40,12 @@ struct GuestProberOptions {
   std::function<Result<std::set<std::string>>()> read_links;
   // The links are read and the host names of nodes and fence devices are resolved this often.
   Duration resolve_interval{30000};
-  // Accepts an address in 127.0.0.0/8 from a guest agent. For tests, whose servers listen there.
+  // Returns the interfaces of a running guest, given its id and name. It must not block. If it is
+  // empty, no guest has an interface.
+  std::function<Result<std::vector<libvirt::GuestInterface>>(VmId, const std::string&)>
+      read_interfaces;
+  // Accepts an address in 127.0.0.0/8 from a guest agent, and without `read_interfaces` takes it
+  // for the guest's own. For tests, whose servers listen there.
   bool allow_loopback = false;
   // If false, a heartbeat probe passes only once its value has changed.
   bool first_heartbeat_passes = true;

@@ -5,6 +5,7 @@
 
 #include "clusterd/base/units.h"
 #include "clusterd/model/vm/guest_details.h"
+#include "resource-agents/probes/neighbors.h"
 
 namespace clusterd::probes {
 namespace {
@@ -80,6 +81,8 @@ ProbeScheduler::ProbeScheduler(const GuestProberOptions& options, Reactor& react
       exec_(reactor, agent, {.first = options.first_pause, .longest = options.longest_pause}),
       counted_(options.counted),
       timed_(options.timed),
+      read_interfaces_(options.read_interfaces),
+      allow_loopback_(options.allow_loopback),
       first_heartbeat_passes_(options.first_heartbeat_passes) {}
 
 ProbeScheduler::~ProbeScheduler() = default;
@@ -254,15 +257,68 @@ void ProbeScheduler::on_output(AttemptId id, const ProbeResult& unresponsive,
                 unresponsive.detail + "; the guest has disk or network activity", true});
 }
 
-void ProbeScheduler::choose_address(Watch& watch, const std::vector<std::string>& reported) {
-  const AddressChoice choice = filter_.choose(reported, watch.request.policy.networks);
-  if (const auto* address = std::get_if<IpAddress>(&choice)) {
-    watch.address = address->str();
-    watch.rejected.reset();
-  } else {
-    watch.address.clear();
-    watch.rejected = std::get<RejectedAddress>(choice);
+const Result<std::vector<libvirt::GuestInterface>>& ProbeScheduler::interfaces_of(Watch& watch) {
+  constexpr Duration kMaxAge{10000};  // reading them for every probe would be too slow
+  if (!watch.interfaces || !*watch.interfaces || Clock::now() - watch.interfaces_read >= kMaxAge) {
+    watch.interfaces = read_interfaces_ ? read_interfaces_(watch.request.vm, watch.request.name)
+                                        : std::vector<libvirt::GuestInterface>();
+    watch.interfaces_read = Clock::now();
   }
+  return *watch.interfaces;
+}
+
+// An administrator who declares health.networks allows every address in them.
+Result<AddressOwner> ProbeScheduler::owner_of(Watch& watch, const IpAddress& address) {
+  if (!watch.request.policy.networks.empty() || (allow_loopback_ && !read_interfaces_)) {
+    return AddressOwner::guest;
+  }
+  const auto& interfaces = interfaces_of(watch);
+  if (!interfaces) return interfaces.error();
+  const auto link = find_direct_link(address);
+  if (!link) return link.error();
+  return find_owner(link.value(), interfaces.value(),
+                    [&](const DirectLink& on) { return resolve_neighbor(on, address); });
+}
+
+// No later address replaces one that is not the guest's own. The application may not listen there,
+// and its VM would be restarted.
+void ProbeScheduler::choose_address(Watch& watch, const std::vector<std::string>& reported) {
+  using Reason = RejectedAddress::Reason;
+  const auto reject = [&](RejectedAddress rejected) {
+    watch.address.clear();
+    watch.rejected = std::move(rejected);
+  };
+  const AddressChoice choice = filter_.choose(reported, watch.request.policy.networks);
+  const auto* address = std::get_if<IpAddress>(&choice);
+  if (address == nullptr) return reject(std::get<RejectedAddress>(choice));
+  const Result<AddressOwner> owner = owner_of(watch, *address);
+  if (!owner) return reject({Reason::unverifiable, address->str(), owner.error().message});
+  switch (owner.value()) {
+    case AddressOwner::other_machine:
+      return reject({Reason::other_machine, address->str(), ""});
+    case AddressOwner::other_network:
+      return reject({Reason::other_network, address->str(), ""});
+    case AddressOwner::guest:
+    case AddressOwner::unresolved:
+      break;
+  }
+  watch.address = address->str();
+  watch.unresolved = owner.value() == AddressOwner::unresolved;
+  watch.rejected.reset();
+}
+
+// Repeats the check until its timeout, which fails it: a guest that hangs replies to no ARP
+// request.
+void ProbeScheduler::await_neighbor(const Found& found) {
+  found.attempt.unresolved = true;
+  const auto waited = std::chrono::ceil<Duration>(Clock::now() - found.attempt.begun);
+  const Duration pause = std::clamp(waited / 2, Duration(5), Duration(250));
+  reactor_.at(Clock::now() + pause, [this, id = found.attempt.id] {
+    const auto again = find(id);
+    if (!again) return;
+    again->attempt.unresolved = false;
+    run_check(*again);
+  });
 }
 
 // Returns the address to probe, or an empty string. A cached address is checked again on every use,
@@ -277,6 +333,16 @@ void ProbeScheduler::probe_network(const Found& found) {
   const Probe& probe = *found.check.probe;
   const std::string& address = usable_address(found.watch);
   if (address.empty()) return request_address(found);
+  if (found.watch.unresolved) return await_neighbor(found);
+  if (address.find(':') != std::string::npos) {
+    const auto& interfaces = interfaces_of(found.watch);
+    if (interfaces &&
+        std::ranges::any_of(interfaces.value(), &libvirt::GuestInterface::is_ipv4_only)) {
+      return conclude(found.attempt.id, {ProbeResult::Kind::unknown,
+                                         "a fault-tolerant VM cannot reply over IPv6; give it an "
+                                         "IPv4 address"});
+    }
+  }
   found.attempt.net = net_.start(
       {probe.kind, address, probe.port, probe.path, probe.expect, probe.body},
       [this, id = found.attempt.id](NetReply reply) { on_network(id, std::move(reply)); });
@@ -407,9 +473,10 @@ void ProbeScheduler::run_script(const Found& found) {
     return conclude(
         id, {ProbeResult::Kind::inconclusive, "the previous run was killed but has not exited"});
   }
+  const std::string& address = usable_address(found.watch);
+  if (!address.empty() && found.watch.unresolved) return await_neighbor(found);
   found.check.script =
-      scripts_.run(found.check.probe->command,
-                   script_environment(found.watch.request, usable_address(found.watch)),
+      scripts_.run(found.check.probe->command, script_environment(found.watch.request, address),
                    [this, id](ProbeResult result) { conclude(id, std::move(result)); });
 }
 
@@ -445,6 +512,10 @@ void ProbeScheduler::on_limit(AttemptId id) {
   if (uses_agent(found->check.probe) || attempt.no_address) {
     exec_.abandon({found->watch.request.vm, check_key(found->check.name)});
     return conclude(id, {ProbeResult::Kind::inconclusive, "the guest agent call did not return"});
+  }
+  if (attempt.unresolved) {
+    return conclude(
+        id, {ProbeResult::Kind::timed_out, "no reply to ARP or neighbor discovery within " + time});
   }
   if (found->check.probe->kind == ProbeKind::script) {
     scripts_.kill(found->check.script);

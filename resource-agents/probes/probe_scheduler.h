@@ -14,6 +14,7 @@
 #include "resource-agents/libvirt/guest/guest_agent.h"
 #include "resource-agents/probes/address_filter.h"
 #include "resource-agents/probes/guest_exec.h"
+#include "resource-agents/probes/guest_link.h"
 #include "resource-agents/probes/guest_prober.h"
 #include "resource-agents/probes/net_client.h"
 #include "resource-agents/probes/reactor.h"
@@ -50,6 +51,7 @@ class ProbeScheduler {
     NetClient::Id net = 0;    // 0 if there is no network request
     bool no_address = false;  // waits for the guest's address
     bool overdue = false;     // timed out while it waited for the address
+    bool unresolved = false;  // waits until a machine on the guest's network has that address
     bool low_priority = false;
   };
   struct Check {
@@ -81,6 +83,9 @@ class ProbeScheduler {
     std::string address;  // chosen from `reported`; empty if the agent must be queried
     std::vector<std::string> reported;        // the agent's last addresses; used while it is down
     std::optional<RejectedAddress> rejected;  // set while no reported address may be probed
+    bool unresolved = false;  // no machine has `address` yet, so it must not be used
+    std::optional<Result<std::vector<libvirt::GuestInterface>>> interfaces;
+    Time interfaces_read;
     bool address_pending = false;
     std::vector<AttemptId> waiting;  // attempts that need the address
     bool frozen = false;             // the result of the last guest-fsfreeze-status
@@ -111,6 +116,9 @@ class ProbeScheduler {
   void conclude_agent_call(AttemptId id, ProbeResult result);
   void on_output(AttemptId id, const ProbeResult& unresponsive,
                  const AgentReply<GuestIoCounters>& reply);
+  const Result<std::vector<libvirt::GuestInterface>>& interfaces_of(Watch& watch);
+  [[nodiscard]] Result<AddressOwner> owner_of(Watch& watch, const IpAddress& address);
+  void await_neighbor(const Found& found);
   void choose_address(Watch& watch, const std::vector<std::string>& reported);
   const std::string& usable_address(Watch& watch);
   void probe_network(const Found& found);
@@ -139,6 +147,8 @@ class ProbeScheduler {
   GuestExec exec_;
   std::function<void(const char*)> counted_;
   std::function<void(const char*, double)> timed_;
+  decltype(GuestProberOptions::read_interfaces) read_interfaces_;
+  const bool allow_loopback_;
   const bool first_heartbeat_passes_;
   AttemptId next_attempt_ = 1;
   std::map<AttemptId, CheckIndex> attempts_;

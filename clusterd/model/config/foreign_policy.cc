@@ -30,7 +30,7 @@ HealthPolicy filter_health(const HealthPolicy& foreign, const HealthPolicy& trus
   health.on_unhealthy = foreign.on_unhealthy;
   health.repair = foreign.repair;
   health.repair_timeout = foreign.repair_timeout;
-  health.networks = trusted.networks.empty() ? foreign.networks : trusted.networks;
+  health.networks = trusted.networks;
   if (foreign.address == trusted.address) health.address = foreign.address;
   if (foreign.memory_dump == trusted.memory_dump) health.memory_dump = foreign.memory_dump;
   for (Probe probe : foreign.probes) {

@@ -104,7 +104,6 @@ VmPolicy standby_policy(const VmPolicy& offered, const RecoveryPlan& plan, NameS
   policy.requires_.reset();
   policy.description.reset();
   policy.labels.reset();
-  if (policy.health) policy.health->networks.clear();
   if (policy.start_after) policy.start_after = within_plan(*policy.start_after, plan);
   if (policy.placement) restrict_placement(*policy.placement, plan);
   if (policy.backup) restrict_backup(policy.backup, *offered.backup, plan);

@@ -10,10 +10,29 @@
 #include <thread>
 #include <utility>
 
+#include "clusterd/base/text.h"
+#include "clusterd/domain/pair_domain.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
 
 namespace clusterd::libvirt {
+namespace {
+
+// The element <actual> has what a libvirt network has selected on this host.
+std::vector<GuestInterface> recorded_interfaces(const pugi::xml_node& domain) {
+  std::vector<GuestInterface> interfaces;
+  for (const pugi::xml_node& element : domain.child("devices").children("interface")) {
+    const pugi::xml_node actual = element.child("actual") ? element.child("actual") : element;
+    const bool is_macvtap = std::string_view(actual.attribute("type").value()) == "direct";
+    interfaces.push_back({lower_ascii(element.child("mac").attribute("address").value()),
+                          element.child("target").attribute("dev").value(),
+                          actual.child("source").attribute(is_macvtap ? "dev" : "bridge").value(),
+                          is_macvtap, domain::read_pair_metadata(domain).has_value()});
+  }
+  return interfaces;
+}
+
+}  // namespace
 
 std::optional<RecordedDomain> recorded_domain(const std::string& name,
                                               const std::string& directory) {
@@ -24,9 +43,12 @@ std::optional<RecordedDomain> recorded_domain(const std::string& name,
   if (!uuid) return std::nullopt;
   const auto socket = status.select_node(
       "domain/devices/channel[@type='unix'][target/@name='org.qemu.guest_agent.0']/source/@path");
-  return RecordedDomain{VmId{*uuid}, name, status.attribute("pid").as_int(),
+  return RecordedDomain{VmId{*uuid},
+                        name,
+                        status.attribute("pid").as_int(),
                         socket.attribute().value(),
-                        status.child("libDir").attribute("path").value()};
+                        status.child("libDir").attribute("path").value(),
+                        recorded_interfaces(status.child("domain"))};
 }
 
 Result<std::vector<RecordedDomain>> recorded_domains(const std::string& directory) {
@@ -40,6 +62,14 @@ Result<std::vector<RecordedDomain>> recorded_domains(const std::string& director
     if (found) domains.push_back(std::move(*found));
   }
   return domains;
+}
+
+Result<std::optional<RecordedDomain>> find_recorded_domain(VmId vm, const std::string& name) {
+  if (auto named = recorded_domain(name); named && named->vm == vm) return named;
+  const auto domains = recorded_domains();
+  if (!domains) return domains.error();
+  const auto found = std::ranges::find(domains.value(), vm, &RecordedDomain::vm);
+  return found == domains.value().end() ? std::nullopt : std::optional(*found);
 }
 
 std::optional<ProcessHandle> open_qemu(const RecordedDomain& domain) {
@@ -79,7 +109,7 @@ AgentFloods find_agent_floods(pid_t daemon, const std::vector<RecordedDomain>& d
 
 Status disconnect_agent(const RecordedDomain& domain) {
   const std::string& path = domain.agent_socket;
-  struct stat status {};
+  struct stat status{};
   if (::lstat(path.c_str(), &status) != 0 || !S_ISSOCK(status.st_mode)) {
     return Error{"it has no socket"};
   }

@@ -11,6 +11,7 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/os/process_handle.h"
 #include "resource-agents/libvirt/files/external_migration.h"
+#include "resource-agents/libvirt/inventory/guest_interface.h"
 
 namespace clusterd::libvirt {
 
@@ -22,6 +23,7 @@ struct RecordedDomain {
   // libvirt has made it for this run. QEMU may create files there, whatever its user and its
   // AppArmor profile are.
   std::string directory{};
+  std::vector<GuestInterface> interfaces{};
 };
 
 // Returns the domain `name`, or nullopt if it has no valid status file.
@@ -30,6 +32,10 @@ struct RecordedDomain {
 // Returns all domains with a valid status file. Fails if the directory exists but is unreadable.
 [[nodiscard]] Result<std::vector<RecordedDomain>> recorded_domains(
     const std::string& directory = kStatusDirectory);
+// Returns the domain of a VM, or nullopt. It is normally called `name`, but a VM may have been
+// declared again under another name than that of its running domain. Fails like the above.
+[[nodiscard]] Result<std::optional<RecordedDomain>> find_recorded_domain(VmId vm,
+                                                                         const std::string& name);
 
 // Returns the domain's process, or nullopt unless that pid has the domain's UUID in its arguments.
 [[nodiscard]] std::optional<ProcessHandle> open_qemu(const RecordedDomain& domain);

@@ -73,6 +73,7 @@ struct ForgedVm : SavedVm {
     policy.resources.emplace().push_back("EVIL");
     policy.health.emplace().probes = {
         {.name = "s", .kind = ProbeKind::script, .command = {"/EVIL"}}};
+    policy.health->networks = {"0.0.0.0/0"};
     policy.backup = BackupPolicy{.repository = "vault", .keep = {.last = 1}};
     manifest.files[mover::kDeclarationFile] = write_vm_declaration(saved);
     config.repositories["vault"];
@@ -114,6 +115,7 @@ TEST_CASE_METHOD(ForgedVm, "restored VM: a forged point chooses nothing on the h
   const VmPolicy& policy = vm.declaration.policy;
   CHECK(policy.priority == kDefaultPriority);
   CHECK(vm.dropped.contains("priority"));
+  CHECK(policy.health->networks.empty());
   CHECK((!policy.resources && policy.health->probes.empty() && policy.backup->keep.keeps_all()));
   for (const char* part : {"resources", "health.probes[s]", "backup.keep", "os/nvram", "os/kernel",
                            "disk/vdb", "disk/sda/source", "q:commandline", "seclabel"}) {

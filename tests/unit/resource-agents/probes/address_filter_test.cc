@@ -139,6 +139,11 @@ TEST_CASE_METHOD(ReportingGuest, "probes: a rejected address gets no connection 
   SECTION("a fence device declared by name") {
     excluded.fence_devices = {"localhost"};
   }
+  SECTION("not on a network of the guest") {
+    options.read_interfaces = [](VmId, const std::string&) {
+      return std::vector<libvirt::GuestInterface>{{"52:54:00:00:00:01", "vnet0", "br0"}};
+    };
+  }
   SECTION("outside the declared networks") {
     networks = {"192.0.2.0/24"};
   }
