@@ -33,6 +33,7 @@
 #include "clusterd/daemon/monitors/calendar_watch.h"
 #include "clusterd/daemon/monitors/libvirt_watch.h"
 #include "clusterd/daemon/monitors/link_guard.h"
+#include "clusterd/daemon/monitors/mirror_guard.h"
 #include "clusterd/daemon/monitors/sensor_watch.h"
 #include "clusterd/daemon/monitors/space_watch.h"
 #include "clusterd/daemon/monitors/split_rank.h"
@@ -175,6 +176,7 @@ class Daemon {
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<SensorWatch> sensors_;
+  std::unique_ptr<MirrorGuard> mirror_guard_;
   std::unique_ptr<SpaceWatch> space_;
   std::unique_ptr<CorosyncLink> corosync_;  // null on a satellite
   std::unique_ptr<LinkGuard> link_guard_;   // also null if link_probe_port is 0, or if unwritable_
@@ -264,6 +266,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   if (audit_->alarm()) local.alarms.push_back(*audit_->alarm());
   if (versions_->alarm()) local.alarms.push_back(*versions_->alarm());
   if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
+  if (mirror_guard_->alarm()) local.alarms.push_back(*mirror_guard_->alarm());
   if (space_ && space_->alarm()) local.alarms.push_back(*space_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     const std::string name = node_name(driver_->controller().state(), local.node);
@@ -589,6 +592,11 @@ Status Daemon::make_driver(const NodeIdentity& self) {
         if (sensors_->alarm()) log(qb::LogLevel::warning, render(sensors_->alarm()));
         wake();  // the next run of the driver publishes the change
       });
+  mirror_guard_ = std::make_unique<MirrorGuard>(
+      loop_, driver_->controller(), settings_.run_dir + "/mirrors", [this] {
+        if (mirror_guard_->alarm()) log(qb::LogLevel::warning, render(mirror_guard_->alarm()));
+        wake();
+      });
   if (self.kind == NodeKind::voter) join_group(self.node);
   return ok_status();
 }
@@ -602,8 +610,7 @@ void Daemon::join_group(NodeId self) {
     link_alarms_ = link_alarms(ring);
     metrics_->publish(std::move(ring));
   };
-  corosync_ = std::make_unique<CorosyncLink>(
-      loop_, self, *driver_, [this] { wake(); }, options);
+  corosync_ = std::make_unique<CorosyncLink>(loop_, self, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
   if (settings_.link_probe_port == 0 || unwritable_) return;
   // A stalled ring applies no entry, so a node that leaves it must publish that by itself.

@@ -66,6 +66,7 @@ struct Registration {
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/mirror_doctor.h"
+#include "clusterd/notices/mirror_guard.h"
 #include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
 #include "clusterd/notices/nfs.h"

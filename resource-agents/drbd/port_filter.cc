@@ -54,4 +54,17 @@ Status release_port(const MirrorFiles& files) {
   return removed ? load_filter(files.directory) : removed;
 }
 
+Status filter_guests(const std::string& directory, const std::string& rules, bool has_mirrors) {
+  const std::string path = directory + "/guests.nft";
+  if (!has_mirrors && !path_exists(path)) return ok_status();
+  const std::lock_guard lock(filter_mutex);
+  SpaceReserve::beside(directory).make_room(rules.size());
+  if (Status made = make_directories(directory, 0700); !made) return made;
+  if (Status written = publish_file(path, path + ".new", rules); !written) return written;
+  if (const auto loaded = run_program({"nft", "-f", path}, Duration(30000)); !loaded) {
+    return loaded.error();
+  }
+  return has_mirrors ? ok_status() : remove_file(path);
+}
+
 }  // namespace clusterd::drbd

@@ -1,7 +1,9 @@
 // Admits only the peer's kernel to the port of a mirror. DRBD accepts any source address, and a
 // program that reaches the ports of both nodes could relay their authentication. The rules are in
-// etc/setup/mirror-filter. Both functions block, and may be called from several threads.
+// etc/setup/mirror-filter. All functions block, and may be called from several threads.
 #pragma once
+
+#include <string>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/mirror.h"
@@ -16,5 +18,11 @@ namespace clusterd::drbd {
 
 // Removes the mirror from the filter, if it is there.
 [[nodiscard]] Status release_port(const MirrorFiles& files);
+
+// Loads the result of guest_rules(), and stores it in `directory`, from which mirror-filter
+// restores it after a flush. Unless `has_mirrors`, it does so only to remove earlier rules. Fails
+// if nft does.
+[[nodiscard]] Status filter_guests(const std::string& directory, const std::string& rules,
+                                   bool has_mirrors);
 
 }  // namespace clusterd::drbd
