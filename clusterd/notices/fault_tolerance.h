@@ -13,8 +13,8 @@ CLUSTERD_NOTICE(config_fault_tolerance_needs_qemu, (nodes),
                 "hangs in older versions{nodes:?. These nodes do not qualify: %}");
 CLUSTERD_NOTICE(config_fault_tolerance_experimental, (),
                 "fault tolerance is experimental and slows the guest down. It does not support "
-                "backups or snapshots. A takeover can undo a write that the guest has acknowledged "
-                "over IPv6 or with a VLAN tag of its own. The secondary needs twice the VM's "
+                "backups or snapshots. The guest can send only IPv4 without a VLAN tag of its own, "
+                "and its other frames are dropped. The secondary needs twice the VM's "
                 "memory, which no forecast of this change includes");
 CLUSTERD_NOTICE(config_fault_tolerance_two_nodes, (),
                 "with two voting nodes, the guest stalls after the loss of its secondary's node "
@@ -47,7 +47,7 @@ CLUSTERD_NOTICE(feature_disk, (device),
 CLUSTERD_NOTICE(feature_interfaces, (), "more than one network interface");
 CLUSTERD_NOTICE(feature_interface_model, (device), "an interface such as {device} without virtio");
 CLUSTERD_NOTICE(feature_ipv6_address, (address),
-                "the IPv6 address {address}, because a takeover could undo its replies");
+                "the IPv6 address {address}, because it can send only IPv4");
 
 // Rejected commands and log entries.
 CLUSTERD_NOTICE(fault_tolerance_excludes_disk_jobs, (vm),

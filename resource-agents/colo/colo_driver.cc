@@ -15,6 +15,7 @@
 #include "clusterd/os/start_thread.h"
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/colo/disk_copies.h"
+#include "resource-agents/colo/frame_filter.h"
 #include "resource-agents/colo/primary.h"
 #include "resource-agents/colo/secondary.h"
 #include "resource-agents/libvirt/inventory/brief_pause.h"
@@ -111,7 +112,7 @@ class ColoDriver final : public libvirt::PairDriver,
       const domain::PairMetadata disk = *domain::read_pair_metadata(xml);
       PairQemu qemu(vm, name);
       qemu.connect(kConnectTimeout);
-      leave_primary(qemu);
+      leave_primary(qemu, disk.copy);
       resume_through_libvirt(qemu, session);
       require(install_copy(disk, require(storage_user(session, xml, disk.declared))));
       open_network(qemu, is_link_up(xml));
@@ -247,8 +248,17 @@ class ColoDriver final : public libvirt::PairDriver,
     if (request.action != PrimaryAction::watch && qemu.has_monitor()) disconnect(qemu, primary);
     if (request.action == PrimaryAction::disconnect) {
       report(PairStatus::disconnected, {});
+      log_failure("Cannot remove the frame filter of", request.vm,
+                  pass_all_frames(qemu.domain().interfaces));
       return remove_void_copies(request);
     }
+    const auto drop_frames = [&] {
+      const Status dropped = drop_unheld_frames(qemu.domain().interfaces);
+      if (dropped) return;
+      // The tap ends with QEMU, whose end must not void the secondary.
+      throw Failure{libvirt::open_qemu(qemu.domain()) ? rejected : closed, dropped.error().message};
+    };
+    drop_frames();
     if (request.action == PrimaryAction::connect) {
       const SecondaryEndpoint& endpoint = request.endpoint;
       const std::string key =
@@ -266,9 +276,11 @@ class ColoDriver final : public libvirt::PairDriver,
     }
     qemu.connect(kConnectTimeout);
     if (request.action == PrimaryAction::watch) require_connected(qemu);
-    watch_primary(
-        qemu, [&](const auto& now) { report(PairStatus::synchronized, now); },
-        [&] { primary.panicked = qemu.domain().pid; });
+    const auto on_measured = [&](const PairMeasurement& now) {
+      report(PairStatus::synchronized, now);
+      drop_frames();  // a restart of Open vSwitch removes the filter
+    };
+    watch_primary(qemu, on_measured, [&] { primary.panicked = qemu.domain().pid; });
   }
 
   // A guest whose QEMU keeps rejecting this would stay paused, so it is killed, and restarted from
@@ -320,10 +332,13 @@ class ColoDriver final : public libvirt::PairDriver,
   }
 
   void log_stale_copy(VmId vm, const Status& removed) const {
+    log_failure("Cannot remove the disk copy of a former secondary of", vm, removed);
+  }
+
+  void log_failure(const char* what, VmId vm, const Status& status) const {
     const std::lock_guard lock(mutex_);
-    if (removed || closed_) return;
-    options_.log(fmt::format("Cannot remove the disk copy of a former secondary of {}: {}",
-                             vm.str(), removed.error().message));
+    if (status || closed_) return;
+    options_.log(fmt::format("{} {}: {}", what, vm.str(), status.error().message));
   }
 
   const ColoOptions options_;

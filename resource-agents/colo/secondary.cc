@@ -2,10 +2,11 @@
 
 #include <fmt/core.h>
 
-#include <algorithm>
 #include <mutex>
 
+#include "clusterd/os/file.h"
 #include "clusterd/os/migration_ports.h"
+#include "resource-agents/colo/checkpoint_log.h"
 #include "resource-agents/colo/pair_parts.h"
 
 namespace clusterd::colo {
@@ -18,22 +19,9 @@ using enum Failure::Kind;
 constexpr const char* kHiddenOverlay = "pair-hidden";
 constexpr const char* kActiveOverlay = "pair-active";
 constexpr const char* kReplication = "pair-replication";
-// This character device exists while a takeover may have overlapped a checkpoint. A later attempt
-// checks for it, because it cannot receive the earlier attempt's event.
-constexpr const char* kUnverified = "pair-unverified";
 
 void set_link(PairQemu& qemu, const std::string& netdev, bool up) {
   qemu.run("set_link", {{"name", netdev}, {"up", up}});
-}
-
-void mark_unverified(PairQemu& qemu) {
-  qemu.run("chardev-add",
-           {{"id", kUnverified}, {"backend", {{"type", "null"}, {"data", Json::object()}}}});
-}
-
-bool is_unverified(PairQemu& qemu) {
-  return std::ranges::any_of(qemu.run("query-chardev"),
-                             [](const Json& device) { return device.at("label") == kUnverified; });
 }
 
 void create_image(PairQemu& qemu, const Json& options) {
@@ -73,24 +61,26 @@ std::uint16_t listen_in_range(const std::function<void(std::uint16_t)>& listen) 
   throw last;
 }
 
-// The primary releases its output when a checkpoint has arrived, and not when it is loaded. A
-// failover in between would mix the disk of one checkpoint with the memory of the next.
-// Returns whether no checkpoint is in progress. After an earlier failure, no event shows that.
-bool await_last_checkpoint(PairQemu& qemu) {
-  constexpr Duration kLongestGap{200};
-  const auto until = Clock::now() + kLongestGap;
-  if (qemu.run("query-status").at("running")) return true;
-  while (const auto event = qemu.next_event(until)) {
-    if (event->name == "RESUME" || event->name == "COLO_EXIT") return true;
-  }
-  return false;
+// virtlogd may have rotated the log since QEMU's start.
+std::string read_log(const PairQemu& qemu) {
+  const std::string path = "/var/log/libvirt/qemu/" + qemu.domain().name + ".log";
+  const std::string older = require(read_file(path + ".0")).value_or("");
+  return older + require(read_file(path)).value_or("");
 }
 
-// QEMU sends this event when its thread stops receiving checkpoints.
-void require_no_late_checkpoint(PairQemu& qemu) {
-  while (const auto event = qemu.next_event(Clock::now())) {
-    if (event->name == "COLO_EXIT") throw Failure{rejected, "a checkpoint was still being loaded"};
-  }
+// The primary releases its output when a checkpoint has arrived, and not when it is loaded. A
+// failover during the load, or after a failed one, would mix the disk of one checkpoint with the
+// memory of the next. Without its connection, a guest that runs begins no further load.
+void require_complete_checkpoint(PairQemu& qemu, const std::string& copy) {
+  const auto failure = catch_failure([&] {
+    qemu.await("the last checkpoint", Duration(3000), [&] {
+      return qemu.run("query-status").at("running").get<bool>() ||
+             shows_lost_connection(read_log(qemu), copy);
+    });
+  });
+  if (!failure) return;
+  throw Failure{failure->kind == timed_out ? rejected : failure->kind,
+                "it may have failed to load a checkpoint: " + failure->message};
 }
 
 void require_sound_disk(PairQemu& qemu) {
@@ -139,18 +129,14 @@ SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key) {
   return endpoint;
 }
 
-void leave_primary(PairQemu& qemu) {
+void leave_primary(PairQemu& qemu, const std::string& copy) {
   qemu.sever_peer();
-  if (is_unverified(qemu))
-    throw Failure{rejected, "an earlier attempt may have loaded a part of a checkpoint"};
   const Json colo = qemu.run("query-colo-status");
   const bool is_repeated = colo.at("mode") != "secondary";
-  bool was_idle = true;
   if (!is_repeated) {
-    was_idle = await_last_checkpoint(qemu);
+    require_complete_checkpoint(qemu, copy);
     qemu.attempt("nbd-server-stop");  // rejected if an earlier attempt has stopped it
     require_sound_disk(qemu);
-    if (!was_idle) mark_unverified(qemu);
     qemu.run("x-colo-lost-heartbeat");
   } else if (colo.at("last-mode") != "secondary") {
     throw Failure{rejected, "the secondary has received no checkpoint"};
@@ -165,10 +151,6 @@ void leave_primary(PairQemu& qemu) {
     return graph.contains(kReplication) && graph.at(kReplication).size() == 1 &&
            graph.at(kReplication).front() != kActiveOverlay;
   });
-  if (!was_idle) {
-    require_no_late_checkpoint(qemu);
-    qemu.run("chardev-remove", {{"id", kUnverified}});
-  }
   const auto graph = block_graph(qemu);
   for (const char* overlay : {kActiveOverlay, kHiddenOverlay}) {
     if (graph.contains(overlay)) qemu.run("blockdev-del", {{"node-name", overlay}});

@@ -14,8 +14,9 @@ namespace clusterd::colo {
 [[nodiscard]] SecondaryEndpoint prepare_secondary(PairQemu& qemu, const std::string& key);
 
 // Makes the guest continue from the last checkpoint, and returns when its copy of the disk has all
-// that it has written. The guest still sends nothing. It may be repeated.
-void leave_primary(PairQemu& qemu);
+// that it has written. The guest still sends nothing. It may be repeated. `copy` is the path of
+// that disk. Throws `rejected` unless the last checkpoint is certainly complete.
+void leave_primary(PairQemu& qemu, const std::string& copy);
 
 // Pauses the guest, which flushes the writes that QEMU has merged into the copy, and resumes it
 // through libvirt. Only then does libvirt activate a macvtap device, the entries of a bridge that
