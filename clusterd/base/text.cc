@@ -101,6 +101,8 @@ bool needs_escaping(std::string_view text) {
 }
 
 std::string sanitize_line(std::string_view text, std::size_t limit) {
+  const auto is_printable = [](char c) { return c >= ' ' && c <= '~'; };
+  if (std::ranges::all_of(text, is_printable)) return std::string(text.substr(0, limit));
   std::string line;
   bool gap = false;
   for (const char c : sanitize_text(text, limit)) {

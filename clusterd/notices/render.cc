@@ -131,7 +131,7 @@ std::string render(const NoticeTree& tree) {
     case NoticePartKind::absent:
       break;
     case NoticePartKind::text:
-      return part.text;
+      return sanitize_line(part.text);  // only a template may begin a line
     case NoticePartKind::number:
       return std::to_string(part.number);
     case NoticePartKind::bytes:

@@ -35,6 +35,14 @@ Notice filled(const NoticeDefinition& definition, MakeArgument make) {
 
 }  // namespace
 
+TEST_CASE("render: an argument cannot begin a line, or control the terminal") {
+  CHECK(plain("one\ntwo\r\nthree\rfour") == "one two three four");
+  CHECK(plain("\x1b[2J \u009b2J \u202eevil \u2028") == "?[2J ?2J ?evil ?");
+  CHECK(plain(Names{"a\nb", "c\nd"}) == "a b, c d");
+  CHECK(plain(notice::external_message("nested\nline")) == "nested line");
+  CHECK(plain("Größe 東京") == "Größe 東京");
+}
+
 TEST_CASE("render: each kind of argument has its own format") {
   CHECK(plain("n1") == "n1");
   CHECK(plain("{text} 100%") == "{text} 100%");
