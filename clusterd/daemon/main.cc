@@ -11,6 +11,7 @@
 #include "clusterd/base/version.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
+#include "clusterd/daemon/unreleased_state.h"
 #include "resource-agents/readiness/check_service.h"
 
 namespace {
@@ -78,6 +79,10 @@ int main(int argc, char** argv) {
     return 1;
   }
   if (check_only) return 0;
+  if (const auto known = clusterd::node_daemon::refuse_unreleased_state(node.state_dir); !known) {
+    std::fprintf(stderr, "clusterd: %s\n", known.error().message.c_str());
+    return 1;
+  }
   const auto ended = clusterd::node_daemon::run_daemon(node);
   if (!ended) std::fprintf(stderr, "clusterd: %s\n", ended.error().message.c_str());
   // Workers whose calls have not returned are still running. A return from main() would destroy

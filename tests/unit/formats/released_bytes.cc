@@ -235,4 +235,19 @@ TEST_CASE("formats: a released journal is read") {
   });
 }
 
+TEST_CASE("formats: a journal from before 0.1.0 is recognized, and stays unchanged") {
+  const TemporaryFolder folder;
+  const std::string path = folder.path + "/vm";
+  const std::string record = accepted(read_file(source_file("tests/unreleased/replica"))).value();
+  static_cast<void>(accepted(site::DeltaLog::open(path)));  // makes the folders
+  accepted(write_file(path + "/replica", record, ::fdatasync));
+  accepted(write_file(path + "/deltas/1", "a delta", ::fdatasync));
+
+  const auto opened = site::DeltaLog::open(path);
+  REQUIRE_FALSE(opened.ok());
+  CHECK(opened.error().message.find("before 0.1.0") != std::string::npos);
+  CHECK(accepted(read_file(path + "/replica")) == record);
+  CHECK(accepted(read_file(path + "/deltas/1")) == "a delta");
+}
+
 }  // namespace released_bytes_test

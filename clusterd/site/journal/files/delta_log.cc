@@ -53,6 +53,34 @@ std::optional<T> value_of_frame(std::string_view frame, std::uint64_t number) {
   return payload ? from_bytes<T>(*payload, Layout::sized) : std::nullopt;
 }
 
+// Any struct of a record that begins with a text. The sized layout skips its other members.
+struct NamedPart {
+  std::string name;
+
+  CLUSTERD_FIELDS(s.name);
+};
+
+// The start of a ReplicaRecord, up to the number with which its `files` begin.
+struct RecordStart {
+  std::uint64_t term = 0;
+  ClusterTime since;
+  std::map<std::string, NamedPart> claims;
+  std::uint64_t applied = 0;
+  std::uint64_t touched = 0;
+  NamedPart base;
+  std::uint32_t files = 0;
+
+  CLUSTERD_FIELDS(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.files);
+};
+
+// Before 0.1.0, that number counted the kinds of firmware. Since then it is the size of a struct,
+// which is larger. Such a record may decode without an error, but with wrong values.
+bool is_unreleased(std::string_view frame) {
+  constexpr std::uint32_t kFirmwareKinds = 4;
+  const auto start = value_of_frame<RecordStart>(frame, 0);
+  return start && start->files <= kFirmwareKinds;
+}
+
 std::string delta_path(const std::string& journal, std::uint64_t number) {
   return journal + "/deltas/" + std::to_string(number);
 }
@@ -146,6 +174,11 @@ Result<StoredJournal> read_journal(const std::string& path) {
   const auto bytes = read_file(path + "/replica");
   if (!bytes) return bytes.error();
   if (!bytes.value()) return StoredJournal{};
+  if (is_unreleased(*bytes.value())) {
+    return Error{path +
+                 " is a journal from before 0.1.0, and was not changed. Move it and the VM's "
+                 "replica disks aside, so that a new first copy is made"};
+  }
   auto record = value_of_frame<ReplicaRecord>(*bytes.value(), 0);
   if (!record) {
     return Error{path + "/replica is damaged. Remove its directory and the VM's replica disks"};
@@ -203,7 +236,7 @@ void DeltaLog::count_space() {
 }
 
 Result<FreeSpace> DeltaLog::free_space() const {
-  struct statvfs space {};
+  struct statvfs space{};
   if (::statvfs(path_.c_str(), &space) != 0) return system_error("cannot examine " + path_, errno);
   return FreeSpace{std::uint64_t{space.f_bavail} * space.f_frsize,
                    std::uint64_t{space.f_blocks} * space.f_frsize};
