@@ -10,14 +10,26 @@
 #include "clusterd/os/file.h"
 
 namespace clusterd::satellites {
+namespace {
+
+constexpr std::size_t kMaxBeaconAddresses = 64;
+
+}  // namespace
 
 Status Beacon::configure(const BeaconSettings& settings) {
   self_ = settings.self;
   const std::vector<std::string> keys = host_probe_keys(settings.secrets);
   const bool has_new_keys = std::exchange(keys_, keys) != keys;
   auto before = std::exchange(sockets_, {});
+  // The voters probe the addresses in the cluster state, which a change of the list leaves as they
+  // are. The former ones therefore stay in use, or a sound host would be fenced (R42).
+  std::vector<std::string> addresses = settings.addresses;
+  for (const auto& [endpoint, socket] : before) {
+    const bool is_former = std::ranges::count(addresses, endpoint.first) == 0;
+    if (is_former && addresses.size() < kMaxBeaconAddresses) addresses.push_back(endpoint.first);
+  }
   Status status = ok_status();
-  for (const std::string& address : settings.addresses) {
+  for (const std::string& address : addresses) {
     auto known = before.extract({address, settings.port});
     auto socket = known ? Result<Descriptor>(std::move(known.mapped()))
                         : corosync::open_probe_socket(address, settings.port);

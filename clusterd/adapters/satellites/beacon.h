@@ -24,7 +24,8 @@ struct BeaconSettings {
 
 class Beacon {
  public:
-  // Replaces the settings. Fails if a socket cannot be opened, and then still serves the others.
+  // Replaces the settings, but keeps serving the former addresses. Fails if a socket cannot be
+  // opened, and then still serves the others.
   [[nodiscard]] Status configure(const BeaconSettings& settings);
   // Waits up to `timeout` for probes, and echoes those that are authentic and name this host.
   void run_once(Duration timeout);

@@ -147,7 +147,13 @@ void LinkThread::follow_settings() {
     for (const std::string& address : listing.addresses) admitted_[address] = id;
   }
   for (const auto& [id, addresses] : table_.addresses()) {
-    for (const std::string& address : addresses) admitted_[address] = id;
+    const auto listing = settings_.listed.find(id);
+    for (const std::string& address : addresses) {
+      // An address that is probed only because of the list must not displace one of the state.
+      const bool is_listed = listing != settings_.listed.end() &&
+                             std::ranges::count(listing->second.addresses, address) != 0;
+      if (!is_listed) admitted_[address] = id;
+    }
   }
   if (admitted_.empty()) listener_.reset();
   std::vector<LinkId> revoked;

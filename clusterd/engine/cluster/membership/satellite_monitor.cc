@@ -16,6 +16,17 @@ bool matches_listing(const ClusterState& state, NodeId id, const SatelliteListin
          listing.addresses == state.satellites.nodes.at(id).addresses;
 }
 
+std::vector<std::string> probed_addresses(const SatelliteList& listed, NodeId id,
+                                          const SatelliteState& satellite) {
+  std::vector<std::string> addresses = satellite.addresses;
+  const auto listing = listed.find(id);
+  if (listing == listed.end()) return addresses;
+  for (const std::string& address : listing->second.addresses) {
+    if (std::ranges::count(addresses, address) == 0) addresses.push_back(address);
+  }
+  return addresses;
+}
+
 }  // namespace
 
 void SatelliteMonitor::on(const SatellitesListed& event) {
@@ -93,11 +104,13 @@ void SatelliteMonitor::add_listed(StepContext& context) {
   if (!missing.satellites.empty()) context.propose(std::move(missing));
 }
 
-// The probes follow the state and not the list, so that a damaged list silences no satellite.
+// The list only adds addresses to those of the state, so that a damaged list silences no satellite.
+// Nor does a change of its addresses, because a probe and its echo name the satellite.
 void SatelliteMonitor::request_probes(StepContext& context) {
   const SatelliteTable& table = context.state().satellites;
-  const auto is_same = [](const auto& requested, const auto& wanted) {
-    return requested.first == wanted.first && requested.second == wanted.second.addresses;
+  const auto is_same = [this](const auto& requested, const auto& wanted) {
+    const auto& [id, satellite] = wanted;
+    return requested.first == id && requested.second == probed_addresses(listed_, id, satellite);
   };
   if (requested_.barrier == table.barrier &&
       std::ranges::equal(requested_.addresses, table.nodes, is_same)) {
@@ -105,7 +118,9 @@ void SatelliteMonitor::request_probes(StepContext& context) {
   }
   erase_if(silent_since_, [&](const auto& silent) { return !table.nodes.contains(silent.first); });
   requested_ = {{}, table.barrier};
-  for (const auto& [id, satellite] : table.nodes) requested_.addresses[id] = satellite.addresses;
+  for (const auto& [id, satellite] : table.nodes) {
+    requested_.addresses[id] = probed_addresses(listed_, id, satellite);
+  }
   context.emit(ProbeSatellites(requested_));
 }
 

@@ -1,6 +1,8 @@
 // The links and the probes, with real TLS and sockets on loopback addresses.
 #include "clusterd/adapters/satellites/network_links.h"
 
+#include <list>
+
 #include "clusterd/adapters/corosync/host_files.h"
 #include "clusterd/adapters/http/listen_socket.h"
 #include "clusterd/adapters/satellites/beacon.h"
@@ -158,6 +160,24 @@ TEST_CASE("satellite links: a host responds through its beacon, or through its d
   CHECK(network.until_responding(true));
   network.satellites.clear();
   CHECK(network.until_responding(false));
+}
+
+TEST_CASE("satellite links: a beacon responds at its former address after the list has changed") {
+  Network network;
+  auto changed = network.beacon(kSatellite, {"old key"});
+  REQUIRE(changed->configure({kSatellite, {"127.0.0.44"}, network.port, {"key"}}).ok());
+  const test::BackgroundLoop<Beacon> beacon(std::move(changed));
+  CHECK(network.until_responding(true));
+}
+
+TEST_CASE("satellite links: an address of the state stays with its satellite, whoever lists it") {
+  Network network;
+  network.voter.settings.listed = {{kOther, {"s5", {kAddress}}}};
+  network.voter.links.configure(network.voter.settings);
+  network.voter.probed.reset();
+  network.voter.links.probe({{{kSatellite, {kAddress}}, {kOther, {kOtherAddress, kAddress}}}, {}});
+  REQUIRE(network.until([&] { return network.voter.probed.has_value(); }));
+  CHECK(network.greet(network.satellite(kAddress), kSatellite));
 }
 
 TEST_CASE("satellite links: the beacon of another node or cluster is no response") {

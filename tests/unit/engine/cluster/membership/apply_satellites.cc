@@ -4,6 +4,7 @@
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/cluster/membership/satellite_monitor.h"
 #include "clusterd/notices/satellites.h"
+#include "tests/support/component_bench.h"
 #include "tests/support/logged_cluster.h"
 
 namespace apply_satellites_test {
@@ -232,6 +233,23 @@ TEST_CASE("satellites: an entry that cannot be added or has other addresses rais
   REQUIRE(alarms.size() == 2);
   CHECK(alarms[0].code() == notice::alarm_satellite_listing_differs.name);
   CHECK(alarms[1] == notice::alarm_satellite_not_added("n1", notice::satellite_name_in_use()));
+}
+
+TEST_CASE_METHOD(ComponentBench, "satellites: the listed addresses are probed beside the state's") {
+  using Addresses = std::vector<std::string>;
+  cluster.state().feature_level = kSatelliteLevel;
+  cluster.must(AddSatellites{{{n4, {"n4", {"192.0.2.4", "198.51.100.4"}}}}});
+  SatelliteMonitor monitor;
+  monitor.on(SatellitesListed{{{n4, {"n4", {"192.0.2.44", "198.51.100.4"}}}}});
+  monitor.reconcile(*this);
+  CHECK(only<ProbeSatellites>().addresses.at(n4) ==
+        Addresses{"192.0.2.4", "198.51.100.4", "192.0.2.44"});
+  next_step();
+  monitor.reconcile(*this);
+  CHECK(none<ProbeSatellites>());
+  monitor.on(SatellitesListed{});
+  monitor.reconcile(*this);
+  CHECK(only<ProbeSatellites>().addresses.at(n4) == Addresses{"192.0.2.4", "198.51.100.4"});
 }
 
 TEST_CASE("satellites: the limit of silent hosts names their failure domains") {
