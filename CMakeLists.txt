@@ -130,7 +130,7 @@ clusterd_layer(agent_readiness resource-agents/readiness
   LIBS PkgConfig::libvirt PkgConfig::pugixml Threads::Threads)
 clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os os_helper LIBS Threads::Threads)
 # helper::sibling_library() finds these beside the programs.
-foreach(helper describe-redfish fencing_snmp.py)
+foreach(helper agent_library.py describe-redfish fencing.py fencing_snmp.py snmp.conf)
   configure_file(fencing/helpers/${helper} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/${helper} COPYONLY)
 endforeach()
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} os

@@ -42,7 +42,8 @@ foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clust
 endforeach()
 install(TARGETS clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
 install(PROGRAMS fencing/helpers/describe-redfish DESTINATION lib/clusterd)
-install(FILES fencing/helpers/fencing_snmp.py DESTINATION lib/clusterd)
+install(FILES fencing/helpers/agent_library.py fencing/helpers/fencing.py
+  fencing/helpers/fencing_snmp.py fencing/helpers/snmp.conf DESTINATION lib/clusterd)
 if(TARGET canary)
   install(FILES ${canary_image} DESTINATION lib/clusterd)
 endif()

@@ -74,7 +74,10 @@ function(clusterd_unit_tests)
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/fence_ipmi.cc)
   add_test(NAME integration.fence_ipmi
     COMMAND ${run_file} "[#fence_ipmi]")
-  set_tests_properties(integration.fence_ipmi PROPERTIES LABELS full TIMEOUT 300)
+  add_test(NAME integration.fence_secrets
+    COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/fence_secrets.py ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  set_tests_properties(integration.fence_ipmi integration.fence_secrets
+    PROPERTIES LABELS full TIMEOUT 300)
   # This test needs root, QEMU, and libvirt's QEMU driver.
   target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/bitmap_handover.cc)
   add_test(NAME integration.bitmap_handover

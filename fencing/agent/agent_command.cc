@@ -20,19 +20,22 @@
 namespace clusterd::agent {
 namespace {
 
-// The agents that are known to need the guard. Every other one gets it too, if it is available.
+// These agents are unsafe without fencing_snmp.py. Any other one still fences without the modules.
 constexpr auto kGuardedAgents =
     std::to_array<std::string_view>({"fence_apc_snmp", "fence_emerson", "fence_ibmblade",
                                      "fence_intelmodular", "fence_ipdu", "fence_tripplite_snmp"});
 
-// Returns the directory with fencing/helpers/fencing_snmp.py.
-Result<std::string> snmp_guard_directory() {
-  const std::string guard = helper::sibling_library("fencing_snmp.py");
-  if (::access(guard.c_str(), R_OK) != 0) {
-    return Error{guard + " is missing; reinstall the clusterd package"};
+// Returns the directory with the modules of fencing/helpers that extend the agents' libraries.
+Result<std::string> agent_module_directory() {
+  const auto directory = std::filesystem::path(helper::sibling_library("fencing.py")).parent_path();
+  for (const char* name : {"agent_library.py", "fencing.py", "fencing_snmp.py", "snmp.conf"}) {
+    const std::string file = directory / name;
+    if (::access(file.c_str(), R_OK) != 0) {
+      return Error{file + " is missing; reinstall the clusterd package"};
+    }
+    if (const auto untrusted = check_path(file, ::geteuid())) return Error{untrusted->message()};
   }
-  if (const auto untrusted = check_path(guard, ::geteuid())) return Error{untrusted->message()};
-  return std::filesystem::path(guard).parent_path().string();
+  return directory.string();
 }
 
 }  // namespace
@@ -50,11 +53,11 @@ Result<SpawnRequest> agent_command(const AgentCall& call, const std::string& sea
     request.command = {helper::sibling_library("describe-redfish")};
     return request;
   }
-  const auto guard = snmp_guard_directory();
-  if (guard) {
-    request.environment.push_back("PYTHONPATH=" + guard.value());
+  const auto modules = agent_module_directory();
+  if (modules) {
+    request.environment.push_back("PYTHONPATH=" + modules.value());
   } else if (std::ranges::count(kGuardedAgents, agent) != 0) {
-    return guard.error();
+    return modules.error();
   }
   return request;
 }

@@ -8,11 +8,9 @@ extends that library's client, which is the last place that has the device's rep
 The agents' `verbose` would show the reply too, but it also sends the credentials to syslog.
 """
 
-import importlib.machinery
-import importlib.util
-import os
-import sys
 from typing import Any
+
+from agent_library import load_library
 
 __all__ = ["FencingSnmp"]
 
@@ -31,20 +29,7 @@ POWER_STATES = {
     "850.10.2.3.5.1.2.": ("2", {"1"}),  # Tripp Lite
 }
 
-
-def load_library() -> Any:
-    """Returns the module that this one hides."""
-    here = os.path.dirname(os.path.realpath(__file__))
-    others = [folder for folder in sys.path if os.path.realpath(folder) != here]
-    spec = importlib.machinery.PathFinder.find_spec(__name__, others)
-    if spec is None or spec.loader is None:
-        raise ImportError(f"the fence agents' library {__name__} is not installed")
-    library = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(library)
-    return library
-
-
-LIBRARY = load_library()
+LIBRARY = load_library(__name__)
 
 
 def __getattr__(name: str) -> Any:
