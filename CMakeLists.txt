@@ -155,8 +155,8 @@ clusterd_layer(agent_drbd resource-agents/drbd
 clusterd_layer(block resource-agents/block RECURSIVE
   EXCLUDE nbd/nbd_source.cc copy/dhcp_preload/capget.cc
   DEPENDS ${edge} domain os os_helper agent_libvirt agent_probes
-  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml nlohmann_json::nlohmann_json
-       Threads::Threads)
+  LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PkgConfig::gnutls
+       nlohmann_json::nlohmann_json Threads::Threads)
 # Only helper programs link libnbd.
 clusterd_layer(block_nbd resource-agents/block/nbd HOT DEPENDS base LIBS PkgConfig::nbd)
 
@@ -212,7 +212,7 @@ clusterd_layer(site_plan_test clusterd/site/plan_test
 clusterd_layer(site_journal_rules clusterd/site/journal/rules DEPENDS base model)
 # clusterctl reads journals too.
 clusterd_layer(site_journal_files clusterd/site/journal/files
-  DEPENDS base model os site_journal_rules)
+  DEPENDS base model os site_delta site_journal_rules)
 clusterd_layer(site_journal clusterd/site/journal
   DEPENDS ${edge} domain os agent_libvirt block site_delta
           site_journal_files

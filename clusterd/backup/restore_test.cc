@@ -9,6 +9,7 @@
 #include "clusterd/backup/protocol/point_server.h"
 #include "resource-agents/block/copy/boot_test.h"
 #include "resource-agents/block/image/overlay.h"
+#include "resource-agents/block/image/temporary_encryption.h"
 
 namespace clusterd::backup {
 namespace {
@@ -18,9 +19,13 @@ Result<block::CopySource> source_of_copy(const block::JobContext& context,
   const mover::Manifest& point = server.manifest();
   const auto xml = point.files.find(mover::kDomainFile);
   block::CopySource source{xml == point.files.end() ? "" : xml->second, firmware_of(point)};
+  const auto passphrase = block::temporary_passphrase(source.xml);
+  if (!passphrase) return passphrase.error();
+  source.passphrase = passphrase.value();
   for (const mover::ManifestDisk& disk : point.disks) {
     const std::string overlay = context.directory + "/" + disk.target + ".qcow2";
-    if (const Status made = block::create_overlay(overlay, disk.size); !made) return made.error();
+    const Status made = block::create_overlay(overlay, disk.size, source.passphrase);
+    if (!made) return made.error();
     source.disks[disk.target] = {overlay, server.socket(disk.target)};
   }
   return source;

@@ -66,7 +66,7 @@ class NodeAdapters {
   [[nodiscard]] Mirrors& mirrors() { return mirrors_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
   [[nodiscard]] Volumes& volumes() { return volumes_; }
-  [[nodiscard]] Replication& replication() { return replication_; }
+  [[nodiscard]] site::ReplicationAdapter& replication() { return replication_; }
   [[nodiscard]] site::LinkAdapter& site_link() { return site_link_; }
 
  private:

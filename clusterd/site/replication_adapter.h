@@ -2,6 +2,7 @@
 // its sending half and its receiving half, which run on threads of their own.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -34,6 +35,8 @@ class ReplicationAdapter final : public Replication {
   void run_test(const RunSiteTest& request) override { tests_.run(request); }
   void end_test(const EndSiteTest& request) override { tests_.end(request); }
 
+  // As in ReceivingNode. The level can rise while the standing work stays the same.
+  void set_feature_level(std::uint32_t level) { receiving_.set_feature_level(level); }
   // Returns the reply to a request of the data protocol. Thread-safe; blocks on the storage.
   [[nodiscard]] std::string serve(const std::string& peer, std::string_view body);
 

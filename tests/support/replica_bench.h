@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "clusterd/base/prng.h"
+#include "clusterd/model/feature_level.h"
 #include "clusterd/os/tool.h"
 #include "clusterd/site/delta/data_protocol.h"
 #include "clusterd/site/journal/files/delta_log.h"
@@ -103,6 +104,7 @@ class ReplicaBench {
           },
           seed);
     }
+    node->set_feature_level(feature_level);
     node->configure({.kept = {{"shop", plan}}, .members = members}, hold);
   }
   void stop() {
@@ -229,6 +231,7 @@ class ReplicaBench {
   const VmId vm{*Uuid::parse("00000000-0000-4000-8000-000000000001")};
   block::JobOptions options;
   KeptPlan plan;
+  std::uint32_t feature_level = kFeatureLevel;
   std::optional<std::map<VmId, std::string>> members;
   std::string prefix;                             // of the disks' file names
   ClusterTime time = now() + Duration(-120'000);  // these six are for the next point

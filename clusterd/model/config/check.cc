@@ -22,7 +22,6 @@
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/access.h"
-#include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 
 namespace clusterd {
@@ -60,7 +59,6 @@ class Checker {
     for (const auto& [name, vm] : scope_) {
       check_references("vms." + name, vm.policy, &name);
       check_profile_and_domain(name, vm);
-      check_encrypted_backups(name, vm);
     }
     check_unique_identities();
     for (Finding& finding : check_domains(scope_, resolved_)) {
@@ -150,15 +148,6 @@ class Checker {
     if (settings.wait && *settings.wait < shortest_wait(settings.lease, timeout)) {
       error(path + ".wait",
             notice::config_wait_too_short(*settings.wait, wait_formula(settings.lease, timeout)));
-    }
-  }
-
-  void check_encrypted_backups(const std::string& name, const VmDeclaration& vm) {
-    const BackupPolicy* policy = effective_value(config_, vm, &VmPolicy::backup);
-    if (policy == nullptr || policy->repository.empty()) return;
-    for (const std::string& disk : encrypted_disks(vm.domain.devices)) {
-      if (policy->exclude_disks.contains(disk)) continue;
-      warn("vms." + name + ".backup", notice::backup_scratch_decrypted(name, disk));
     }
   }
 

@@ -101,9 +101,6 @@ class SiteChecker {
       }
       const auto xml = config_.domain_xml.find(declared->second.domain.xml);
       if (xml != config_.domain_xml.end()) xml_size += xml->second.size();
-      for (const std::string& disk : encrypted_disks(declared->second.domain.devices)) {
-        findings_.push_back({item, notice::config_journal_decrypted(vm, disk), Severity::warning});
-      }
       check_rules(item, vm, declared->second, plan);
       const auto* dependencies = effective_value(config_, declared->second, &VmPolicy::start_after);
       if (dependencies == nullptr || plan.received) continue;

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -33,8 +34,9 @@ struct ApplyRequest {
   // parts that undo it. All disks of the deltas must be targets.
   std::vector<int> undo{};
   std::uint64_t undo_limit = 0;  // bytes in all of these files
+  std::optional<DataKey> key{};  // decrypts the deltas, and encrypts those files
 
-  CLUSTERD_FIELDS(s.directory, s.base, s.deltas, s.targets, s.undo, s.undo_limit);
+  CLUSTERD_FIELDS(s.directory, s.base, s.deltas, s.targets, s.undo, s.undo_limit, s.key);
 };
 
 }  // namespace clusterd::site

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cerrno>
 #include <cstring>
 #include <utility>
 
@@ -19,6 +20,7 @@ constexpr std::size_t kMaxUnpackedFirmware = 64U << 20;  // the variable store o
 constexpr std::size_t kMaxPointName = 128;
 constexpr std::size_t kSmallestSampledPart = 4U << 20;
 constexpr std::size_t kSampleStride = 17 * kExtentUnit;
+constexpr std::uint32_t kEncryptedRecord = 1U << 31;
 
 Digest part_checksum(const DeltaPart& part) {
   return digest_of(to_bytes(part.extents, digest_of(part.packed.view())));
@@ -60,6 +62,39 @@ bool extent_fits(const DeltaExtent& extent, std::uint64_t disk_size) {
 }
 
 }  // namespace
+
+std::optional<std::uint64_t> write_part_record(int file, std::uint64_t offset,
+                                               const std::string& encoded, const PartData& data,
+                                               const std::optional<DataKey>& key) {
+  const auto write_both = [&](const std::string& head, std::string_view rest) {
+    const bool written =
+        write_fully(file, offset, head) && write_fully(file, offset + head.size(), rest);
+    return written ? std::optional<std::uint64_t>(head.size() + rest.size()) : std::nullopt;
+  };
+  const auto length = static_cast<std::uint32_t>(encoded.size() + data.size());
+  if (!key) return write_both(to_bytes(length) + encoded, data.view());
+  const auto encrypted = encrypt_data(*key, std::string(encoded).append(data.view()));
+  if (!encrypted) {
+    errno = EKEYREJECTED;
+    return std::nullopt;
+  }
+  return write_both(
+      to_bytes(static_cast<std::uint32_t>(encrypted.value().size()) | kEncryptedRecord),
+      encrypted.value());
+}
+
+std::uint32_t part_record_length(std::string_view head) {
+  return from_bytes<std::uint32_t>(head).value_or(0) & ~kEncryptedRecord;
+}
+
+Status decrypt_part_record(std::string_view head, std::string& rest,
+                           const std::optional<DataKey>& key) {
+  if ((from_bytes<std::uint32_t>(head).value_or(0) & kEncryptedRecord) == 0) return ok_status();
+  auto plain = key ? decrypt_data(*key, rest) : Error{"a part has an invalid length"};
+  if (!plain) return plain.error();
+  rest = std::move(plain).value();
+  return ok_status();
+}
 
 bool is_all_zeros(std::string_view data) {
   return data.empty() ||

@@ -23,6 +23,7 @@
 #include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/os/file.h"
+#include "clusterd/site/delta/data_cipher.h"
 
 namespace clusterd::site {
 
@@ -108,18 +109,18 @@ template <class T>
   return std::pair(std::move(value), rest);
 }
 
-// Writes a record at `offset`: the length of the rest in 32 bits, the encoding of `value`, and
-// `data`. Returns the size of the record, or nullopt and sets errno.
-template <class T>
+// Writes a record at `offset`: the length of the rest in 32 bits, `encoded`, and `data`. With a
+// key, the rest is encrypted, and the highest bit of the length is set. Returns the size of the
+// record, or nullopt and sets errno.
 [[nodiscard]] std::optional<std::uint64_t> write_part_record(int file, std::uint64_t offset,
-                                                             const T& value, const PartData& data) {
-  const auto length = static_cast<std::uint32_t>(encoded_size(value) + data.size());
-  const std::string head = to_bytes(length, value);
-  if (!write_fully(file, offset, head) || !write_fully(file, offset + head.size(), data.view())) {
-    return std::nullopt;
-  }
-  return head.size() + data.size();
-}
+                                                             const std::string& encoded,
+                                                             const PartData& data,
+                                                             const std::optional<DataKey>& key);
+// Returns the length of the rest of a record that begins with the four bytes `head`.
+[[nodiscard]] std::uint32_t part_record_length(std::string_view head);
+// Decrypts the `rest` of a record, unless it is not encrypted. Fails if it is damaged.
+[[nodiscard]] Status decrypt_part_record(std::string_view head, std::string& rest,
+                                         const std::optional<DataKey>& key);
 
 // A file that begins with `length` bytes of DeltaParts from write_part_record().
 struct DeltaFile {

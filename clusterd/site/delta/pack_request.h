@@ -52,8 +52,9 @@ struct PackRequest {
   std::uint64_t limit = 0;  // is exceeded by at most one part
   int file = -1;            // gets one or more SpooledParts from write_part_record()
   std::optional<CheckedSlice> slice{};
+  std::optional<DataKey> key{};  // encrypts the file
 
-  CLUSTERD_FIELDS(s.disks, s.begin, s.end, s.limit, s.file, s.slice);
+  CLUSTERD_FIELDS(s.disks, s.begin, s.end, s.limit, s.file, s.slice, s.key);
 };
 
 struct SpooledPart {

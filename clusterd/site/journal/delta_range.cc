@@ -15,6 +15,7 @@ namespace clusterd::site {
 DeltaRange::DeltaRange(const DeltaLog& log, std::uint64_t point) {
   const JournalContent& content = log.content();
   request_.directory = log.delta_directory();
+  request_.key = log.part_key();
   request_.base = content.record.base.disks;
   if (point < content.record.touched && content.record.reversal) {
     request_.base = content.record.reversal->from;

@@ -27,7 +27,7 @@ class DeltaRange {
   // Selects the redo or undo deltas that lead from the replica disks to the point `point`.
   DeltaRange(const DeltaLog& log, std::uint64_t point);
   DeltaRange(const DeltaLog& log, const Rewind& rewind)
-      : request_{log.delta_directory(), rewind.from, rewind.deltas, {}} {}
+      : request_{log.delta_directory(), rewind.from, rewind.deltas, {}, {}, 0, log.part_key()} {}
 
   [[nodiscard]] Rewind as_rewind() const { return {request_.base, request_.deltas}; }
 

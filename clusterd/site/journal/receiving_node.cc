@@ -54,8 +54,8 @@ void ReceivingNode::configure(const ConfigureReplication& request,
           found != previous.end() && found->second->continues_in(*shared)) {
         replica = std::move(previous.extract(found).mapped());
       } else {
-        replica = std::make_shared<VmReplica>(ReplicaServices{runner_, post_, seed_}, vm,
-                                              writers_[vm].object);
+        replica = std::make_shared<VmReplica>(
+            ReplicaServices{runner_, post_, seed_, feature_level_}, vm, writers_[vm].object);
         const std::string& directory = plan.site.journal_dir;
         writers_[vm] = {replica, directory.empty() ? "" : journal_path(directory, vm)};
       }

@@ -2,6 +2,8 @@
 // owns their journals and their replica disks (D6).
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
@@ -37,6 +39,8 @@ class ReceivingNode {
   // Takes `kept` and `members`, and ignores plans with a storage adapter. Keeps a copy of `hold`
   // until nothing is written any more for the VMs that this call removes.
   void configure(const ConfigureReplication& request, const std::shared_ptr<void>& hold);
+  // Takes the feature level of the cluster, which determines the format of the journals.
+  void set_feature_level(std::uint32_t level) { *feature_level_ = level; }
   // Activates a replica, and posts exactly one ReplicationTaskEnded.
   void run(const RunReplicationTask& request);
 
@@ -80,6 +84,8 @@ class ReceivingNode {
   const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   const block::SeedDisks seed_;
+  const std::shared_ptr<std::atomic<std::uint32_t>> feature_level_ =
+      std::make_shared<std::atomic<std::uint32_t>>(0);
   std::mutex mutex_;  // never held during I/O
   std::map<std::string, ServedPlan> plans_;
   std::map<VmId, std::shared_ptr<VmReplica>> replicas_;

@@ -11,6 +11,7 @@
 #include "clusterd/model/data/own_disks.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/site/journal/disk_claims.h"
+#include "clusterd/site/journal/journal_key.h"
 #include "clusterd/site/journal/journal_notes.h"
 #include "clusterd/site/journal/replica_places.h"
 #include "clusterd/site/journal/replica_writer.h"
@@ -349,6 +350,11 @@ Result<ReplicaDisks> prepare_replica(const ReplicaJob& job, const PreparationReq
         return must_begin_again(log.content(), {});
       }))) {
     done = begin_journal(job);
+  }
+  // This follows a new beginning, because a rebuilt site may lack the key of the obsolete points.
+  if (done) {
+    done = journal.change(
+        [&](DeltaLog& log) { return unlock_journal(job.context.options, job.id, log); });
   }
   if (done && is_redeclared && !journal.record().activated) {
     done = give_up_foreign_disks(job);

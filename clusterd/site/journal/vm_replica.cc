@@ -15,10 +15,12 @@
 #include "clusterd/os/wall_clock.h"
 #include "clusterd/site/journal/activation_check.h"
 #include "clusterd/site/journal/disk_claims.h"
+#include "clusterd/site/journal/journal_key.h"
 #include "clusterd/site/journal/replica_activation.h"
 #include "clusterd/site/journal/replica_places.h"
 #include "clusterd/site/journal/replica_preparation.h"
 #include "clusterd/site/journal/rules/journal_rules.h"
+#include "resource-agents/block/image/temporary_encryption.h"
 
 namespace clusterd::site {
 namespace {
@@ -60,6 +62,14 @@ bool is_new_instant(const JournalContent& content, const KeptPlan& plan,
 bool is_idle(const PutPart& part, const PointFiles& files, const DeltaLog& log) {
   return part.part.extents.empty() && files == log.newest_files() &&
          part.manifest.layout == log.content().newest().layout;
+}
+
+// The declaration counts too, because only the first and the last part of a delta have its domain.
+JournalSecrets secrets_of(const KeptVm& vm, const PointFiles& files) {
+  if (block::has_encrypted_disk(files.domain) || block::has_encrypted_disk(vm.vm.xml)) {
+    return JournalSecrets::firmware_and_disks;
+  }
+  return files.firmware.empty() ? JournalSecrets::none : JournalSecrets::firmware;
 }
 
 // Returns whether the places of the disks, or the result of the filter for domains, may differ.
@@ -500,6 +510,12 @@ DataReply VmReplica::put(const Orders& now, const PutPart& part) {
     // The passes after the first one send again what the guest has written meanwhile.
     for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
     if (auto refusal = make_room(plan, demand)) return std::move(*refusal);
+  }
+  if (*services_.feature_level >= kEncryptedJournalLevel) {
+    const Status encrypted =
+        journal_.stored(encrypt_journal(services_.runner->options(), vm_, *journal_.log,
+                                        secrets_of(plan.kept.vms.at(vm_), files.value())));
+    if (!encrypted) return reject(DataCode::failed, encrypted.error().message);
   }
   Status done = journal_.log->append(part.part);
   journal_.upload = Upload{

@@ -38,6 +38,7 @@ struct ReplicaServices {
   std::shared_ptr<block::JobRunner> runner;
   std::function<void(ReplicationEvent)> post;
   block::SeedDisks seed;
+  std::shared_ptr<const std::atomic<std::uint32_t>> feature_level;  // of the cluster
 };
 
 // Waits until `object` has been destroyed. Returns false if the daemon stops first.

@@ -8,19 +8,28 @@
 
 #include "clusterd/os/file.h"
 #include "resource-agents/block/image/overlay.h"
+#include "resource-agents/block/image/temporary_encryption.h"
+#include "resource-agents/libvirt/connection/secrets.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kUnpinTimeout{30000};
 
-block::DiskImage image_of_overlay(const std::string& target, const block::TestDisk& disk) {
+Result<block::DiskImage> image_of_overlay(const std::string& target, const block::TestDisk& disk,
+                                          const std::string& passphrase) {
   const nlohmann::json server = {{"type", "unix"}, {"path", disk.socket}};
   const nlohmann::json options = {
       {"driver", "qcow2"},
       {"file", {{"driver", "file"}, {"filename", disk.overlay}}},
       {"backing", {{"driver", "raw"}, {"file", {{"driver", "nbd"}, {"server", server}}}}}};
-  return {target, "qcow2", disk.overlay, options, {}};
+  block::DiskImage image{target, "qcow2", disk.overlay, options, {}};
+  if (passphrase.empty()) return image;
+  const auto secret = libvirt::encode_secret(passphrase);
+  if (!secret) return secret.error();
+  image.secrets["overlay"] = secret.value();
+  image.options["encrypt"] = {{"format", "luks"}, {"key-secret", "overlay"}};
+  return image;
 }
 
 }  // namespace
@@ -57,6 +66,9 @@ Status TestedPoint::pin_in_storage(const RunSiteTest& request, const VmToTest& v
 
 Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
   block::CopySource source{xml(vm)};
+  const auto passphrase = block::temporary_passphrase(source.xml);
+  if (!passphrase) return passphrase.error();
+  source.passphrase = passphrase.value();
   for (const auto& [target, image] : point_.images) {
     auto server = block::DiskServer::start(context_, image, {"--read-only", "--shared=1"});
     if (!server) return server.error();
@@ -70,10 +82,11 @@ Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
         ::link(hidden.c_str(), disk.socket.c_str()) != 0) {
       return system_error("cannot create " + disk.socket, errno);
     }
-    const Status made = block::create_overlay(disk.overlay, point_.sizes.at(target));
+    const Status made =
+        block::create_overlay(disk.overlay, point_.sizes.at(target), source.passphrase);
     if (!made) return made.error();
   }
-  if (const Status applied = apply_deltas(source.disks); !applied) return applied.error();
+  if (const Status applied = apply_deltas(source); !applied) return applied.error();
   // The firmware files are too large to be kept unpacked for all VMs.
   for (const auto& [kind, packed] : point_.firmware) {
     const auto content = unpack_firmware(packed);
@@ -83,12 +96,14 @@ Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
   return source;
 }
 
-Status TestedPoint::apply_deltas(const std::map<std::string, block::TestDisk>& disks) const {
+Status TestedPoint::apply_deltas(const block::CopySource& source) const {
   if (!point_.deltas.changes_disks()) return ok_status();
   std::vector<block::DiskServer> writers;
   DiskSockets sockets;
-  for (const auto& [target, disk] : disks) {
-    auto server = block::DiskServer::start(context_, image_of_overlay(target, disk), {});
+  for (const auto& [target, disk] : source.disks) {
+    const auto overlay = image_of_overlay(target, disk, source.passphrase);
+    if (!overlay) return overlay.error();
+    auto server = block::DiskServer::start(context_, overlay.value(), {});
     if (!server) return server.error();
     writers.push_back(std::move(server).value());
     sockets[point_.ids.at(target)] = writers.back().socket();

@@ -40,7 +40,7 @@ class TestedPoint {
 
  private:
   [[nodiscard]] Status pin_in_storage(const RunSiteTest& request, const VmToTest& vm);
-  [[nodiscard]] Status apply_deltas(const std::map<std::string, block::TestDisk>& disks) const;
+  [[nodiscard]] Status apply_deltas(const block::CopySource& source) const;
 
   const block::JobContext& context_;
   std::optional<StorageAdapter> adapter_;

@@ -20,7 +20,7 @@ namespace {
 class Applier {
  public:
   explicit Applier(const ApplyRequest& request)
-      : request_(request), sizes_(request.base), undo_(request.undo_limit) {}
+      : request_(request), sizes_(request.base), undo_(request.undo_limit, request.key) {}
 
   [[nodiscard]] Status run() {
     // QEMU drops a connection whose handshake is late, so all of them come first.
@@ -83,11 +83,14 @@ class Applier {
     const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file) return system_error("cannot open " + delta.name, errno);
     std::string head;
-    for (std::uint64_t at = 0; at < delta.length; at += head.size() + record_.size()) {
+    for (std::uint64_t at = 0; at < delta.length;) {
       if (Status read = read_next(file, head, sizeof(std::uint32_t)); !read) return read;
-      const std::uint32_t length = from_bytes<std::uint32_t>(head).value_or(0);
+      const std::uint32_t length = part_record_length(head);
       if (length > kMaxDataMessage) return damage("a part has an invalid length");
       if (Status read = read_next(file, record_, length); !read) return read;
+      at += head.size() + length;
+      const Status decrypted = decrypt_part_record(head, record_, request_.key);
+      if (!decrypted) return damage(decrypted.error().message);
       auto decoded = decode_with_data<DeltaPart>(record_);
       if (!decoded) return damage("a part is malformed");
       auto& [part, packed] = *decoded;

@@ -216,7 +216,8 @@ class Packer {
 
   Status write_part() {
     const SpooledPart spooled{builder_.take(), next_, checked_blocks(), differing_};
-    const auto size = write_part_record(request_.file, written_, spooled, spooled.part.packed);
+    const auto size = write_part_record(request_.file, written_, to_bytes(spooled),
+                                        spooled.part.packed, request_.key);
     if (!size) return system_error("cannot write to scratch_dir", errno);
     written_ += *size;
     return ok_status();

@@ -39,9 +39,11 @@ Status UndoWriter::write_part() {
   position_ = {};
   const DeltaPart part = builder_.take();
   if (part.extents.empty()) return ok_status();
-  exceeds_limit_ = sizeof(std::uint32_t) + encoded_size(part) + part.packed.size() > room_;
+  const std::string encoded = to_bytes(part);
+  const std::size_t overhead = sizeof(std::uint32_t) + (key_ ? kCipherOverhead : 0);
+  exceeds_limit_ = overhead + encoded.size() + part.packed.size() > room_;
   if (exceeds_limit_) return Error{"the undo deltas exceed their limit"};
-  const auto size = write_part_record(file_, length_, part, part.packed);
+  const auto size = write_part_record(file_, length_, encoded, part.packed, key_);
   if (!size) return undo_failure();
   length_ += *size;
   room_ -= *size;

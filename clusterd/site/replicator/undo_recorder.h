@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -14,10 +15,11 @@
 namespace clusterd::site {
 
 // Writes the parts of undo deltas, one file after the other. Its functions fail on an I/O error, or
-// if the files together would exceed `limit` bytes.
+// if the files together would exceed `limit` bytes. With a key, they are encrypted.
 class UndoWriter {
  public:
-  explicit UndoWriter(std::uint64_t limit) : room_(limit) {}
+  UndoWriter(std::uint64_t limit, std::optional<DataKey> key)
+      : room_(limit), key_(std::move(key)) {}
 
   void begin(int file);
   // Appends blocks, which are aligned like a DeltaExtent. They may overlap earlier ones.
@@ -30,6 +32,7 @@ class UndoWriter {
   [[nodiscard]] Status write_part();
 
   std::uint64_t room_;
+  const std::optional<DataKey> key_;
   bool exceeds_limit_ = false;
   int file_ = -1;
   std::uint64_t length_ = 0;

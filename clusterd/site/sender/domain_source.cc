@@ -20,6 +20,7 @@
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/block/image/temporary_encryption.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/operations/image_stamps.h"
 
@@ -178,10 +179,15 @@ class DomainSource : public VmSource {
     if (!file) return system_error("cannot create " + path, errno);
     Descriptor reader(::fcntl(file.get(), F_DUPFD_CLOEXEC, 0));
     if (!reader) return system_error("cannot open " + path, errno);
-    order.on_file(std::move(reader));
     std::vector<int> descriptors{file.get(), job.lock_fd};
     PackRequest request = order.pack;
     request.file = 3;
+    if (block::has_encrypted_disk(xml_)) {
+      auto key = random_data_key();
+      if (!key) return key.error();
+      request.key = std::move(key).value();
+    }
+    order.on_file(std::move(reader), request.key);
     for (const CapturedDisk& captured : disks) {
       PackedDisk& disk = request.disks.at(position_of(request, captured.target));
       const block::SourceDisk source = block::pass_disk(captured, descriptors);

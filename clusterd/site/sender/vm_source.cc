@@ -33,9 +33,10 @@ Status ReadCheck::verify() {
 }
 
 Spool::Spool(VmSource& source, ReadOrder order) : check_(order.check) {
-  order.on_file = [this](Descriptor file) {
+  order.on_file = [this](Descriptor file, std::optional<DataKey> key) {
     const std::lock_guard lock(mutex_);
     file_ = std::move(file);
+    key_ = std::move(key);
   };
   // If no thread can be created, the first call of outcome() does the read.
   read_ = std::async(std::launch::async | std::launch::deferred,
@@ -59,7 +60,7 @@ Result<std::optional<SpooledPart>> Spool::read_part() {
   const Error damaged{"a packed delta in scratch_dir is damaged"};
   const std::lock_guard lock(mutex_);
   if (!file_) return none;
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file_.get(), &status) != 0) return system_error("cannot examine scratch_dir", errno);
   std::uint64_t position = offset_;
   // Returns whether the file has `size` further bytes.
@@ -76,11 +77,12 @@ Result<std::optional<SpooledPart>> Spool::read_part() {
   std::string& record = records_.at(parts_ % kPartsInFlight);
   auto is_whole = read(head, sizeof(std::uint32_t));
   if (is_whole && is_whole.value()) {
-    const std::uint32_t size = from_bytes<std::uint32_t>(head).value_or(0);
+    const std::uint32_t size = part_record_length(head);
     is_whole = size <= 2 * kMaxPartData ? read(record, size) : damaged;
   }
   if (!is_whole) return is_whole.error();
   if (!is_whole.value()) return none;
+  if (!decrypt_part_record(head, record, key_)) return damaged;
   auto decoded = decode_with_data<SpooledPart>(record);
   if (!decoded) return damaged;
   auto& [spooled, packed] = *decoded;

@@ -68,8 +68,9 @@ struct ReadOrder {
   std::set<std::string> kept_bitmaps;  // the others are removed when there is a new one
   bool with_firmware = false;
   std::optional<block::PauseWindow> window{};  // an active guest is paused across it, if possible
-  // Receives the empty file that gets the SpooledParts. It has no name once the read has ended.
-  std::function<void(Descriptor)> on_file{};
+  // Receives the empty file that gets the SpooledParts, and its key if the VM has an encrypted
+  // disk. The file has no name once the read has ended.
+  std::function<void(Descriptor, std::optional<DataKey>)> on_file{};
   std::shared_ptr<ReadCheck> check = std::make_shared<ReadCheck>();
 };
 
@@ -110,7 +111,8 @@ class Spool {
 
   const std::shared_ptr<ReadCheck> check_;
   std::mutex mutex_;
-  Descriptor file_;  // guarded by `mutex_`
+  Descriptor file_;  // these two are guarded by `mutex_`
+  std::optional<DataKey> key_;
   std::uint64_t offset_ = 0;
   std::size_t parts_ = 0;
   std::array<std::string, kPartsInFlight> records_;

@@ -19,6 +19,7 @@ static_assert(kImageCluster * 8 == kMaxChangeBlocks);
 constexpr std::uint64_t kMaxL1Bytes = 32U << 20;  // QEMU's limit
 constexpr std::size_t kImageHeaderSize = 104;
 constexpr std::uint64_t kBitmapsExtension = 0x23852875;
+constexpr std::uint64_t kEncryptionExtension = 0x0537be77;
 constexpr std::uint64_t kRecordingFlag = 2;  // the flag 1 means that QEMU has the bitmap open
 constexpr std::size_t kMaxImageBitmaps = 32;
 constexpr std::size_t kMaxBitmapName = 255;
@@ -45,14 +46,15 @@ std::uint64_t l1_entries(int cluster_bits, std::uint64_t size) {
   return (size >> (2 * cluster_bits - 3)) + 1;
 }
 
-std::string image_header(int cluster_bits, std::uint64_t size, ImageData data, bool has_bitmaps) {
+std::string image_header(int cluster_bits, std::uint64_t size, ImageData data, bool has_bitmaps,
+                         bool has_luks = false) {
   return big_endian({{0x514649fb, 4},
                      {3, 4},  // the version
                      {0, 8},  // no backing file
                      {0, 4},
                      {static_cast<std::uint64_t>(cluster_bits), 4},
                      {size, 8},
-                     {0, 4},  // no encryption
+                     {has_luks ? 2U : 0U, 4},
                      {l1_entries(cluster_bits, size), 4},
                      {kL1Table << cluster_bits, 8},
                      {kRefcountTable << cluster_bits, 8},
@@ -131,6 +133,27 @@ Result<std::vector<BlockRange>> read_stored_bitmap(int fd, std::uint64_t table,
   return ranges_of(bits, blocks);
 }
 
+// `luks_header` is empty for an image without encryption.
+Status write_empty_image(int fd, std::uint64_t size, ImageData data, std::string_view luks_header) {
+  constexpr int kBits = std::countr_zero(kMapCluster);
+  const std::uint64_t l1_bytes = l1_entries(kBits, size) * 8;
+  if (l1_bytes > kMaxL1Bytes) return Error{"the disk is too large"};
+  const std::uint64_t luks = kL1Table + (l1_bytes + kMapCluster - 1) / kMapCluster;
+  const std::uint64_t clusters = luks + (luks_header.size() + kMapCluster - 1) / kMapCluster;
+  std::string header = image_header(kBits, size, data, false, !luks_header.empty());
+  if (!luks_header.empty()) {
+    header += big_endian(
+        {{kEncryptionExtension, 4}, {16, 4}, {luks * kMapCluster, 8}, {luks_header.size(), 8}});
+  }
+  const bool written =
+      ::ftruncate(fd, static_cast<off_t>(clusters * kMapCluster)) == 0 &&
+      write_fully(fd, 0, header) &&
+      write_fully(fd, kRefcountTable * kMapCluster, big_endian({{kRefcounts * kMapCluster, 8}})) &&
+      write_fully(fd, kRefcounts * kMapCluster, refcounts_of(clusters)) &&
+      write_fully(fd, luks * kMapCluster, luks_header);
+  return written ? ok_status() : system_error("cannot write an empty image", errno);
+}
+
 }  // namespace
 
 Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data) {
@@ -174,16 +197,13 @@ Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data) {
 }
 
 Status write_block_map(int fd, std::uint64_t size) {
-  constexpr int kBits = std::countr_zero(kMapCluster);
-  const std::uint64_t l1_bytes = l1_entries(kBits, size) * 8;
-  if (l1_bytes > kMaxL1Bytes) return Error{"the disk is too large"};
-  const std::uint64_t clusters = kL1Table + (l1_bytes + kMapCluster - 1) / kMapCluster;
-  const bool written =
-      ::ftruncate(fd, static_cast<off_t>(clusters * kMapCluster)) == 0 &&
-      write_fully(fd, 0, image_header(kBits, size, ImageData::external, false)) &&
-      write_fully(fd, kRefcountTable * kMapCluster, big_endian({{kRefcounts * kMapCluster, 8}})) &&
-      write_fully(fd, kRefcounts * kMapCluster, refcounts_of(clusters));
-  return written ? ok_status() : system_error("cannot write a map of copied blocks", errno);
+  return write_empty_image(fd, size, ImageData::external, "");
+}
+
+Status write_encrypted_image(int fd, std::uint64_t size, std::string_view luks_header) {
+  constexpr std::uint64_t kSector = 512;  // qemu-img rounds a size up too
+  return write_empty_image(fd, (size + kSector - 1) / kSector * kSector, ImageData::internal,
+                           luks_header);
 }
 
 Result<ChangedBlocks> read_bitmap_image(int fd, std::uint64_t size) {

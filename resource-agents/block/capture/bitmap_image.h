@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <string_view>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/change_record.h"
@@ -23,6 +24,11 @@ inline constexpr std::uint64_t kMapCluster = 64U << 10;  // also the default of 
 // only which clusters of kMapCluster bytes were written, and grows by at most 128 MiB for each TiB
 // of `size`. Fails on an I/O error, or if QEMU cannot open an image of that size.
 [[nodiscard]] Status write_block_map(int fd, std::uint64_t size);
+
+// Writes an image without data, which has the result of new_luks_header(), into the empty file
+// `fd`. Fails as write_block_map() does.
+[[nodiscard]] Status write_encrypted_image(int fd, std::uint64_t size,
+                                           std::string_view luks_header);
 
 // Returns the bitmaps of an image from write_bitmap_image(), for a disk of `size` bytes, that were
 // recording when QEMU closed it. Fails if QEMU has not closed it, or if it is damaged.

@@ -18,6 +18,7 @@
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/block/image/temporary_encryption.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 
@@ -55,7 +56,7 @@ Result<Descriptor> take_socket(const std::filesystem::path& path) {
   const int flags = O_PATH | O_NOFOLLOW | O_CLOEXEC;
   const Descriptor directory(::open(path.parent_path().c_str(), flags | O_DIRECTORY));
   Descriptor file(::openat(directory.get(), path.filename().c_str(), flags));
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file.get(), &status) != 0 || !S_ISSOCK(status.st_mode) ||
       ::unlinkat(directory.get(), path.filename().c_str(), 0) != 0) {
     return Error{"cannot open QEMU's socket " + path.string()};
@@ -79,6 +80,10 @@ std::string scratch_path(const std::string& directory, const std::string& target
   return fmt::format("{}/{}.qcow2", directory, target);
 }
 
+std::string scratch_secret(const std::string& directory) {
+  return export_name(directory, "secret");
+}
+
 // The map writes whole clusters, also at the end of the disk.
 std::uint64_t scratch_size(const BlockNode& disk) {
   return (disk.size + kMapCluster - 1) / kMapCluster * kMapCluster;
@@ -97,13 +102,16 @@ Result<nlohmann::json> pass_file(const Monitor& monitor, std::size_t descriptor_
 // Returns the options of a node that stores clusters in the qcow2 image `file` as far as it can.
 // No write fails, because one child of the quorum accepts everything. A cluster that the image has
 // not stored cannot be read, because both its backing node and that child fail (D4).
-nlohmann::json lossy_store(const nlohmann::json& file, std::uint64_t size) {
+// `secret` is the id of the image's passphrase, or empty.
+nlohmann::json lossy_store(const nlohmann::json& file, std::uint64_t size,
+                           const std::string& secret) {
   const nlohmann::json rule = {{"event", "none"}, {"iotype", "read"}};
   // With `read-zeroes`, a lost block could be reported as a hole.
   const nlohmann::json nothing = {{"driver", "null-co"}, {"size", size}, {"read-zeroes", false}};
   const nlohmann::json unreadable = {
       {"driver", "blkdebug"}, {"image", nothing}, {"inject-error", nlohmann::json::array({rule})}};
-  const nlohmann::json image = {{"driver", "qcow2"}, {"file", file}, {"backing", unreadable}};
+  nlohmann::json image = {{"driver", "qcow2"}, {"file", file}, {"backing", unreadable}};
+  if (!secret.empty()) image["encrypt"] = {{"format", "luks"}, {"key-secret", secret}};
   return {{"driver", "quorum"},
           {"vote-threshold", 1},
           {"read-pattern", "fifo"},
@@ -267,7 +275,9 @@ Status release_scratch_files(const Monitor& monitor, const std::string& director
       return Error{error.message()}.in("cannot empty " + path);
     }
   }
-  return ok_status();
+  // QEMU needs the secret until now, because it opens all images again after a memory snapshot.
+  const auto forgotten = monitor.attempt("object-del", {{"id", scratch_secret(directory)}});
+  return forgotten ? ok_status() : forgotten.error();
 }
 
 // libvirt cannot close a disk that is detached during a capture, and does not try again. QEMU would
@@ -359,13 +369,20 @@ Status Capture::inspect() {
 }
 
 Status Capture::reserve() {
+  const auto passphrase = temporary_passphrase(xml_);
+  if (!passphrase) return passphrase.error();
   for (Disk& disk : disks_) {
     auto file = ScratchFile::create(scratch_path(request_.directory, disk.target),
-                                    scratch_size(disk.node), request_.reserve);
+                                    scratch_size(disk.node), request_.reserve, passphrase.value());
     if (!file) return file.error();
     disk.scratch.emplace(std::move(file).value());
   }
-  return write_capture_record(request_.directory, record_);
+  Status recorded = write_capture_record(request_.directory, record_);
+  if (!recorded || passphrase.value().empty()) return recorded;
+  secret_ = scratch_secret(request_.directory);
+  const auto added = monitor().run(
+      "object-add", {{"qom-type", "secret"}, {"id", secret_}, {"data", passphrase.value()}});
+  return added ? ok_status() : added.error();
 }
 
 Status Capture::track() {
@@ -387,7 +404,7 @@ Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
   if (!map_file) return map_file.error();
   const auto file = pass_file(monitor(), descriptor_set + 1, disk.scratch->descriptor());
   if (!file) return file.error();
-  const nlohmann::json data = lossy_store(file.value(), scratch_size(disk.node));
+  const nlohmann::json data = lossy_store(file.value(), scratch_size(disk.node), secret_);
   // QEMU rejects a snapshot of a node that is a backing image, so a filter stands in between.
   // Without rules, blkdebug does nothing. A `raw` node would hide the disk's backing chain.
   const nlohmann::json backing = {{"driver", "blkdebug"}, {"image", disk.node.name}};

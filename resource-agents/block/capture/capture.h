@@ -64,7 +64,7 @@ class Capture {
 
   // Finds the disks. Fails if one is missing, or if the domain has a job that is no capture.
   [[nodiscard]] Status inspect();
-  // Creates the scratch files. Fails if there is not enough space.
+  // Creates the scratch files, encrypted if a disk is. Fails if there is not enough space.
   [[nodiscard]] Status reserve();
   // Adds the bitmaps of the new point, and removes those that cannot be trusted.
   [[nodiscard]] Status track();
@@ -112,6 +112,7 @@ class Capture {
   libvirt::Domain domain_;
   std::string xml_;
   CaptureRecord record_;
+  std::string secret_;  // the id in QEMU of the scratch files' passphrase; empty if they have none
   std::vector<Disk> disks_;
   std::optional<CaptureGroup::Pause> snapshot_pause_;  // belongs to the watcher's thread
   std::optional<DirectoryWatcher> job_watcher_;

@@ -9,12 +9,22 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/tool.h"
+#include "resource-agents/block/capture/bitmap_image.h"
+#include "resource-agents/block/image/temporary_encryption.h"
 
 namespace clusterd::block {
 
-Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size) {
+Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size,
+                                const std::string& passphrase) {
   Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
   if (!file) return system_error("cannot create " + path, errno);
+  if (!passphrase.empty()) {
+    const auto header = new_luks_header(passphrase);
+    const Status written =
+        header ? write_encrypted_image(file.get(), size, header.value()) : header.error();
+    if (!written) return written.error().in("cannot create " + path);
+    return Result<Descriptor>(std::move(file));
+  }
   const auto created =
       run_tool({"/usr/bin/qemu-img", "create", "-q", "-f", "qcow2", path, std::to_string(size)},
                Duration(60'000), ToolStderr::captured);
@@ -24,8 +34,8 @@ Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size) {
 }
 
 Result<ScratchFile> ScratchFile::create(const std::string& path, std::uint64_t size,
-                                        std::uint64_t reserve) {
-  auto file = create_qcow2(path, size);
+                                        std::uint64_t reserve, const std::string& passphrase) {
+  auto file = create_qcow2(path, size, passphrase);
   if (!file) return file.error();
   ScratchFile scratch(path, std::move(file).value());
   scratch.observer_ = Descriptor(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
@@ -38,12 +48,12 @@ Result<ScratchFile> ScratchFile::create(const std::string& path, std::uint64_t s
 }
 
 Status ScratchFile::renew() {
-  struct stat status {};
+  struct stat status{};
   if (::fstat(file_.get(), &status) != 0) return system_error("cannot examine " + path_, errno);
   const auto used = static_cast<std::uint64_t>(status.st_size);
   if (allocated_ >= std::min(largest_, used + reserve_ / 4 * 3)) return ok_status();
   const std::uint64_t wanted = std::min(largest_, used + reserve_);
-  struct statvfs space {};
+  struct statvfs space{};
   if (::fstatvfs(file_.get(), &space) != 0) return system_error("cannot examine " + path_, errno);
   const std::uint64_t available = space.f_bavail * space.f_frsize;
   const std::uint64_t needed = wanted - allocated_ + reserve_;

@@ -13,15 +13,19 @@
 
 namespace clusterd::block {
 
-// Creates an empty qcow2 image with the mode 0600. Fails if the file exists.
-[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size);
+// Creates an empty qcow2 image with the mode 0600. It is encrypted unless the result of
+// temporary_passphrase() is empty. Fails if the file exists.
+[[nodiscard]] Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size,
+                                              const std::string& passphrase = "");
 
 class ScratchFile {
  public:
   // Creates the file for a disk of `size` bytes, and allocates `reserve` bytes beyond its end, or
-  // as many as the whole disk needs if those are fewer. Fails as renew() does.
+  // as many as the whole disk needs if those are fewer. Fails as renew() does. `passphrase` is
+  // as for create_qcow2().
   [[nodiscard]] static Result<ScratchFile> create(const std::string& path, std::uint64_t size,
-                                                  std::uint64_t reserve);
+                                                  std::uint64_t reserve,
+                                                  const std::string& passphrase = "");
 
   // Replaces the part of the reserve that QEMU has used. Fails if that would leave less free space
   // to other programs than the reserve itself. The caller must then end the capture, for which at

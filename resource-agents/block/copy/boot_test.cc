@@ -12,6 +12,7 @@
 #include "clusterd/base/units.h"
 #include "resource-agents/block/copy/test_checks.h"
 #include "resource-agents/block/image/overlay.h"
+#include "resource-agents/libvirt/connection/secrets.h"
 #include "resource-agents/libvirt/files/domain_xml.h"
 
 namespace clusterd::block {
@@ -199,7 +200,8 @@ Status BootTest::create(Copy& copy, const CopySource& source) {
                           source.disks,
                           context_.directory + "/nvram-" + copy.identity.tag,
                           "cdt" + copy.identity.tag + "-",
-                          copy.vm.xml};
+                          copy.vm.xml,
+                          source.passphrase.empty() ? "" : copy.identity.uuid.str()};
   auto made = make_test_copy(source.xml, plan);
   if (!made) return made.error();
   copy.devices = std::move(made).value();
@@ -211,12 +213,18 @@ Status BootTest::create(Copy& copy, const CopySource& source) {
   ready = install_firmware(source.firmware, firmware.paths(plan.uuid, plan.name, copy.devices.xml));
   if (!ready) return ready;
   // The guest must not run before its interfaces have left the host's network namespace.
-  copy.domain.reset(context_.session.call("virDomainCreateXML", [&] {
-    return virDomainCreateXML(context_.session.connection(), copy.devices.xml.c_str(),
-                              VIR_DOMAIN_START_PAUSED | VIR_DOMAIN_START_AUTODESTROY);
-  }));
-  if (!copy.domain) return libvirt::last_error("cannot start the copy");
-  return network_.attach(copy.devices.taps);
+  const auto create_paused = [&]() -> Status {
+    copy.domain.reset(context_.session.call("virDomainCreateXML", [&] {
+      return virDomainCreateXML(context_.session.connection(), copy.devices.xml.c_str(),
+                                VIR_DOMAIN_START_PAUSED | VIR_DOMAIN_START_AUTODESTROY);
+    }));
+    if (!copy.domain) return libvirt::last_error("cannot start the copy");
+    return ok_status();
+  };
+  ready = plan.secret.empty() ? create_paused()
+                              : libvirt::with_temporary_secret(context_.session, plan.secret,
+                                                               source.passphrase, create_paused);
+  return ready ? network_.attach(copy.devices.taps) : ready;
 }
 
 Status BootTest::start(Copy& copy, const CopySource& source) {

@@ -21,6 +21,7 @@ struct CopySource {
   std::string xml;
   FirmwareContents firmware;
   std::map<std::string, TestDisk> disks;  // by target
+  std::string passphrase{};               // of their overlays, from temporary_passphrase()
 };
 
 struct CopyOutcome {

@@ -25,6 +25,12 @@ class TestBindings final : public domain::HostBindings {
     const auto stored = plan_.disks.find(domain::attribute_of(from.child("target"), "dev"));
     if (stored == plan_.disks.end()) return false;
     attach_overlay(disk, stored->second.overlay, stored->second.socket);
+    if (plan_.secret.empty()) return true;
+    Node encryption = disk.child("source").append_child("encryption");
+    domain::add_attribute(encryption, "format", "luks");
+    const Node secret = encryption.append_child("secret");
+    domain::add_attribute(secret, "type", "passphrase");
+    domain::add_attribute(secret, "uuid", plan_.secret);
     return true;
   }
 

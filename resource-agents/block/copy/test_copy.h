@@ -26,6 +26,7 @@ struct TestCopyPlan {
   std::string nvram;                      // the path of the copy's own UEFI variables
   std::string tap_prefix;                 // followed by the number of the interface
   std::string declared_xml;               // the VM's current domain XML
+  std::string secret{};  // the UUID of libvirt's secret for the overlays, if they are encrypted
 };
 
 struct TestCopy {

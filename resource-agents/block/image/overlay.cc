@@ -6,8 +6,8 @@
 
 namespace clusterd::block {
 
-Status create_overlay(const std::string& path, std::uint64_t size) {
-  const auto file = create_qcow2(path, size);
+Status create_overlay(const std::string& path, std::uint64_t size, const std::string& passphrase) {
+  const auto file = create_qcow2(path, size, passphrase);
   return file ? ok_status() : file.error();
 }
 

@@ -13,8 +13,10 @@
 
 namespace clusterd::block {
 
-// Creates an empty qcow2 image for a test copy, which is not encrypted. Fails if the file exists.
-[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size);
+// Creates an empty qcow2 image for a test copy. It is encrypted unless the result of
+// temporary_passphrase() is empty. Fails if the file exists.
+[[nodiscard]] Status create_overlay(const std::string& path, std::uint64_t size,
+                                    const std::string& passphrase = "");
 
 // Makes the <disk> element use `overlay`, with the NBD server at `socket` as its backing store.
 // If the disk is encrypted, the overlay must be encrypted with the same passphrase.

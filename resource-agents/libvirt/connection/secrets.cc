@@ -8,6 +8,7 @@
 #include <cstring>
 #include <fstream>
 #include <memory>
+#include <vector>
 
 namespace clusterd::libvirt {
 namespace {
@@ -103,6 +104,30 @@ Result<std::string> read_secret(Session& session, const std::string& uuid, virSe
   if (!value) return value.error().in("secret " + uuid + usage);
   if (!value.value()) return Error{"the secret " + uuid + usage + " has no value"};
   return *std::move(value).value();
+}
+
+Result<std::string> encode_secret(const std::string& value) {
+  std::vector<unsigned char> bytes(value.begin(), value.end());
+  return base64_of(bytes.data(), bytes.size());
+}
+
+Status with_temporary_secret(Session& session, const std::string& uuid, const std::string& value,
+                             const std::function<Status()>& use) {
+  const std::string xml =
+      fmt::format("<secret ephemeral='yes' private='yes'><uuid>{}</uuid></secret>", uuid);
+  const std::unique_ptr<virSecret, FreeSecret> secret(session.call("virSecretDefineXML", [&] {
+    return virSecretDefineXML(session.connection(), xml.c_str(), 0);
+  }));
+  if (!secret) return last_error("cannot define a temporary secret");
+  const std::vector<unsigned char> bytes(value.begin(), value.end());
+  const int set = session.call("virSecretSetValue", [&] {
+    return virSecretSetValue(secret.get(), bytes.data(), bytes.size(), 0);
+  });
+  Status used = set == 0 ? use() : last_error("cannot set a temporary secret");
+  const int removed =
+      session.call("virSecretUndefine", [&] { return virSecretUndefine(secret.get()); });
+  if (removed == 0 || !used) return used;
+  return last_error("cannot remove the secret " + uuid);
 }
 
 }  // namespace clusterd::libvirt

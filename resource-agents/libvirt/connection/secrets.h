@@ -1,6 +1,7 @@
-// Reads the values of libvirt's secrets.
+// Reads the values of libvirt's secrets, and defines temporary ones.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -21,5 +22,14 @@ inline constexpr const char* kSecretsDirectory = "/etc/libvirt/secrets";
 [[nodiscard]] Result<std::string> read_secret(Session& session, const std::string& uuid,
                                               virSecretUsageType type, const std::string& usage,
                                               const std::string& directory = kSecretsDirectory);
+
+// Returns a value in base64, as read_secret() does.
+[[nodiscard]] Result<std::string> encode_secret(const std::string& value);
+
+// Calls `use` while libvirt has a private secret with this `uuid` and `value`, which it keeps only
+// in memory. Fails if libvirt or `use` does. Precondition: `session` is connected.
+[[nodiscard]] Status with_temporary_secret(Session& session, const std::string& uuid,
+                                           const std::string& value,
+                                           const std::function<Status()>& use);
 
 }  // namespace clusterd::libvirt

@@ -130,6 +130,12 @@ std::string variables_path(const std::filesystem::path& nvram_dir, const std::st
   return nvram_dir / (name + "_VARS" + extension);
 }
 
+// TPM state in the clear stays in libvirt's directory, so that an operator has one place to
+// protect.
+std::string replaced_tpm_directory(const FirmwareOptions& options, VmId vm) {
+  return options.swtpm_dir + "/replaced/" + vm.str();
+}
+
 }  // namespace
 
 FirmwarePaths FirmwareStore::paths(VmId vm, const std::string& name, const std::string& xml) const {
@@ -382,12 +388,14 @@ Status FirmwareStore::save(VmId vm, FirmwareKind kind, const std::string& path,
                            const FileContent& content) {
   constexpr std::size_t kKept = 5;
   constexpr std::int64_t kNanosecondsPerMillisecond = 1'000'000;
+  const bool is_tpm = kind != FirmwareKind::uefi;
   const std::string directory =
-      saved_directory(vm) + (kind == FirmwareKind::uefi ? "/uefi" : "/tpm");
+      is_tpm ? replaced_tpm_directory(options_, vm) : saved_directory(vm) + "/uefi";
   const std::string copy =
       fmt::format("{}/{:013}", directory, content.modified / kNanosecondsPerMillisecond);
   SpaceReserve::beside(directory_).make_room(content.bytes.size());
-  Status done = make_directories(directory, 0700);
+  Status done = is_tpm ? make_directories(options_.swtpm_dir, 0711) : ok_status();
+  if (done) done = make_directories(directory, 0700);
   if (done) done = replace_file(copy, content.bytes);
   if (!done) return done;
   log_(fmt::format("Saved {} as {}, because the cluster replaces it", path, copy));
@@ -410,6 +418,7 @@ Status FirmwareStore::forget(VmId vm, const FirmwareFiles& files) {
     if (!error) std::filesystem::remove_all(tree, error);
   };
   remove_tree(saved_directory(vm));
+  remove_tree(replaced_tpm_directory(options_, vm));
   if (Status restored = restore_tpm_state(options_.swtpm_dir, vm.uuid); !restored) return restored;
   for (const auto& [kind, file] : files) {
     const auto location = read_location(file.path);

@@ -108,28 +108,6 @@ TEST_CASE("sites: the sections load, and are valid") {
   CHECK(map_location(config.recovery_plans.at("shop"), "/other/a") == "/other/a");
 }
 
-TEST_CASE("sites: a plan and a backup policy each warn of an encrypted disk") {
-  Configuration config = two_sites();
-  const auto warns = [&](const Notice& expected) {
-    return std::ranges::any_of(check(config), [&](const Finding& finding) {
-      return finding.notice == expected && finding.severity == Severity::warning;
-    });
-  };
-  const Need login{NeedKind::secret, "ceph"};
-  const Need key{NeedKind::secret, "key", {{need_detail::kDecrypts, "yes"}}};
-  config.vms["db1"].domain.devices = Devices{{"disk/vda", {.writes = "/a", .needs = {key}}},
-                                             {"disk/vdb", {.writes = "/b", .needs = {login}}}};
-  CHECK(warns(notice::config_journal_decrypted("db1", "vda")));
-  CHECK(!warns(notice::config_journal_decrypted("db1", "vdb")));
-  const Notice scratch = notice::backup_scratch_decrypted("db1", "vda");
-  CHECK(!warns(scratch));
-  config.vms["db1"].profile = "gold";
-  config.profiles["gold"].backup = BackupPolicy{"vault"};
-  CHECK(warns(scratch));
-  config.profiles["gold"].backup->exclude_disks = {"vda"};
-  CHECK(!warns(scratch));
-}
-
 TEST_CASE("sites: addresses are parsed") {
   CHECK(parse_site_address("south.example")->port == kDefaultSitePort);
   CHECK(parse_site_address("fd00::1")->host == "fd00::1");

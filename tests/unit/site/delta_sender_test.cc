@@ -2,6 +2,7 @@
 // images the test writes between the captures.
 #include "clusterd/site/sender/delta_sender.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
 
 #include <cstring>
@@ -10,6 +11,7 @@
 #include <random>
 
 #include "clusterd/model/data/capture_plan.h"
+#include "clusterd/os/memory_file.h"
 #include "clusterd/os/pause_lock.h"
 #include "clusterd/os/tool.h"
 #include "clusterd/site/sender/domain_source.h"
@@ -135,6 +137,8 @@ struct Bench final : VmSource {
   bool fails_late = false;       // a read fails after it has packed everything
   bool loses_writeback = false;  // the next check of the scratch file fails
   std::function<void()> after_read = [] {};
+  std::string other_devices;
+  Descriptor spool;  // of the last read
   std::unique_ptr<VmSource> images;
   Peer peer;
   std::optional<DeltaSender> sender;
@@ -185,7 +189,7 @@ struct Bench final : VmSource {
           path(disk.first), disk.first);
       sent.vm.disks.disks.push_back({test::id_of_disk(disk.first), path(disk.first), disk.first});
     }
-    sent.vm.xml += "</devices></domain>";
+    sent.vm.xml += other_devices + "</devices></domain>";
     images = make_vm_source({*runner, session, [] { return false; }, [sent] { return sent; }},
                             VmId{}, sent);
   }
@@ -264,7 +268,12 @@ struct Bench final : VmSource {
     const ReadCheck::Scope checked(*order.check, [this]() -> Status {
       return std::exchange(loses_writeback, false) ? Error{"a write was lost"} : ok_status();
     });
-    const auto outcome = images->read(order);
+    ReadOrder observed = order;
+    observed.on_file = [&](Descriptor file, std::optional<DataKey> key) {
+      spool = Descriptor(::fcntl(file.get(), F_DUPFD_CLOEXEC, 0));
+      order.on_file(std::move(file), std::move(key));
+    };
+    const auto outcome = images->read(observed);
     captured = disks;
     ++reads;
     after_read();
@@ -284,6 +293,19 @@ struct Bench final : VmSource {
     return peer.data_bytes - before;
   }
 };
+
+TEST_CASE("The packed delta of a VM with an encrypted disk is encrypted in scratch_dir") {
+  const bool is_encrypted = GENERATE(false, true);
+  Bench bench;
+  // libvirt's test driver has no secrets, so the disk that is read cannot be the encrypted one.
+  if (is_encrypted) bench.other_devices = "<disk><encryption format='luks'/><readonly/></disk>";
+  bench.add_disk("vda", kMebi);
+  bench.write("vda", 0, kDeltaBlock);
+  bench.replicate();
+  const std::string spool = end_of_file(bench.spool, kMebi);
+  REQUIRE(spool.size() > kDeltaBlock);
+  CHECK((spool.find(bench.disks.at("vda").substr(0, 32)) == spool.npos) == is_encrypted);
+}
 
 TEST_CASE("a point is dated by the earlier of the two clocks, and the owner keeps its own time") {
   Bench bench;

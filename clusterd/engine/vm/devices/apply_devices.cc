@@ -129,7 +129,7 @@ void update_running(ClusterState& state, const VmId& id, VmState& vm, const std:
   }
 }
 
-// `apply` gives these warnings only for declared disks.
+// Daemons below feature level 4 store decrypted blocks, and record these warnings in the history.
 void warn_of_decryption(ClusterState& state, NodeId node, const ReportDevices& report,
                         const VmDeclaration& declaration) {
   const VmState& vm = std::as_const(state).vms.at(report.vm);
@@ -292,7 +292,7 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
     record(state, EventKind::configuration, node, report.vm,
            notice::vm_exclusion_ended(vm.name, target));
   }
-  warn_of_decryption(state, node, report, *declaration);
+  if (state.feature_level < 4) warn_of_decryption(state, node, report, *declaration);
   update_counted_size(state, vm);
 }
 

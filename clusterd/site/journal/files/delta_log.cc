@@ -94,6 +94,25 @@ std::string encode_trailer(const Trailer& trailer, std::uint64_t number) {
   return frame + to_bytes(static_cast<std::uint32_t>(frame.size()));
 }
 
+// Returns `files` as they are stored.
+Result<PointFiles> encrypt_firmware(PointFiles files, const std::optional<DataKey>& key) {
+  if (!key || files.firmware.empty()) return files;
+  auto encrypted = encrypt_data(*key, to_bytes(std::exchange(files.firmware, {})));
+  if (!encrypted) return encrypted.error();
+  files.encrypted_firmware = std::move(encrypted).value();
+  return files;
+}
+
+// Without a key, the files stay as they are, so that a locked journal can still be repaired.
+Result<PointFiles> decrypt_firmware(PointFiles files, const std::optional<DataKey>& key) {
+  if (!key || files.encrypted_firmware.empty()) return files;
+  const auto plain = decrypt_data(*key, std::exchange(files.encrypted_firmware, {}));
+  auto firmware = plain ? from_bytes<PackedFirmware>(plain.value()) : std::nullopt;
+  if (!firmware) return Error{"the firmware state in the journal does not match the journal's key"};
+  files.firmware = std::move(*firmware);
+  return files;
+}
+
 std::uint64_t space_of(const PointRecord& delta) {
   return delta.length + delta.files_size + kFileOverhead;
 }
@@ -229,6 +248,21 @@ Result<DeltaLog> DeltaLog::open(const std::string& path) {
   return Result<DeltaLog>(std::move(log));
 }
 
+Status DeltaLog::unlock(DataKey key) {
+  key_ = std::move(key);
+  const auto base = decrypt_firmware(content_.record.files, key_);
+  if (!base) return base.error();
+  content_.record.files = base.value();
+  const auto newest = files_at(content_.last());
+  if (!newest) return newest.error();
+  files_ = newest.value();
+  return ok_status();
+}
+
+std::optional<DataKey> DeltaLog::part_key() const {
+  return content_.record.key && content_.record.key->covers_disks ? key_ : std::nullopt;
+}
+
 void DeltaLog::count_space() {
   delta_space_ = 0;
   for (const PointRecord& delta : content_.deltas) delta_space_ += space_of(delta);
@@ -243,11 +277,16 @@ Result<FreeSpace> DeltaLog::free_space() const {
 }
 
 Status DeltaLog::write_record(const ReplicaRecord& record) {
-  const Status written = write_file(path_ + "/replica.new", frame_of(record, 0), ::fdatasync);
+  ReplicaRecord stored = record;
+  auto files = encrypt_firmware(std::move(stored.files), key_);
+  if (!files) return files.error();
+  stored.files = std::move(files).value();
+  const Status written = write_file(path_ + "/replica.new", frame_of(stored, 0), ::fdatasync);
   return written ? rename_durably(path_ + "/replica.new", path_ + "/replica") : written;
 }
 
 Status DeltaLog::save(ReplicaRecord record) {
+  if (!record.key) key_.reset();
   Status done = write_record(record);
   if (!done) return done;
   const std::uint64_t first = std::exchange(content_.record, record).applied + 1;
@@ -319,11 +358,13 @@ Result<Rewind> DeltaLog::seal_undo(const std::vector<Descriptor>& files) {
     const bool has_files = content_.at(number + 1).files_size != 0;
     const auto point_files = has_files ? files_at(number) : PointFiles();
     if (!point_files) return point_files.error();
-    before.files_size = has_files ? encoded_size(point_files.value()) : 0;
+    const auto stored = encrypt_firmware(point_files.value(), key_);
+    if (!stored) return stored.error();
+    before.files_size = has_files ? encoded_size(stored.value()) : 0;
     ++number;
     const off_t end = ::lseek(file.get(), 0, SEEK_END);
     before.length = static_cast<std::uint64_t>(end);
-    const std::string trailer = encode_trailer({before, point_files.value()}, ~number);
+    const std::string trailer = encode_trailer({before, stored.value()}, ~number);
     if (end < 0 || !write_fully(file.get(), before.length, trailer) ||
         ::fdatasync(file.get()) != 0) {
       return system_error("cannot write " + undo_path(path_, number), errno);
@@ -418,7 +459,7 @@ Result<PointFiles> DeltaLog::files_at(std::uint64_t number) const {
         number > applied ? read_trailer(path, number) : read_undo_trailer(path_, number + 1);
     if (!trailer) return trailer.error();
     if (!trailer.value()) return Error{path + " is damaged"};
-    return trailer.value()->second;
+    return decrypt_firmware(trailer.value()->second, key_);
   }
   return content_.record.files;
 }
@@ -479,7 +520,8 @@ Status DeltaLog::open_upload() {
 Status DeltaLog::append(const DeltaPart& part) {
   if (part.extents.empty()) return ok_status();
   if (Status opened = open_upload(); !opened) return opened;
-  const auto size = write_part_record(upload_.descriptor(), upload_length_, part, part.packed);
+  const auto size = write_part_record(upload_.descriptor(), upload_length_, to_bytes(part),
+                                      part.packed, part_key());
   if (!size) return system_error("cannot write " + delta_directory() + "/upload", errno);
   // This only begins the writing, so that the next sync has little to wait for. That sync reports
   // any error.
@@ -505,8 +547,9 @@ Status DeltaLog::commit(PointRecord point, PointFiles files) {
   const bool replaces =
       point.unchanged && previous.unchanged && !previous.is_shared && !content_.deltas.empty();
   const std::uint64_t number = content_.last() + (replaces ? 0 : 1);
-  const std::string trailer =
-      encode_trailer({point, point.files_size != 0 ? files : PointFiles()}, number);
+  const auto stored = encrypt_firmware(point.files_size != 0 ? files : PointFiles(), key_);
+  if (!stored) return stored.error();
+  const std::string trailer = encode_trailer({point, stored.value()}, number);
   Status done = open_upload();
   if (done) done = upload_.write_at(upload_length_, trailer);
   if (done) done = upload_.sync(::fdatasync);

@@ -9,6 +9,9 @@
 // The replica disks have the point ReplicaRecord::applied. Redo deltas give the later points, and
 // undo deltas the earlier ones. A redo delta appears under its name only when it is complete and
 // durable (D2). An undo delta counts only when the record covers it.
+//
+// A journal with a key encrypts the firmware files and possibly the parts that it writes. The
+// records stay in the clear, so that points can be listed and disks reused without the key.
 #pragma once
 
 #include <chrono>
@@ -22,6 +25,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/os/file.h"
+#include "clusterd/site/delta/data_cipher.h"
 #include "clusterd/site/delta/delta.h"
 #include "clusterd/site/journal/rules/journal_content.h"
 
@@ -72,6 +76,13 @@ class DeltaLog {
   // Returns the upload that open() has found, which append() continues.
   [[nodiscard]] const std::optional<Upload>& found_upload() const { return found_upload_; }
 
+  // A journal whose record has a key needs it before its deltas or its PointFiles are used, and
+  // before a new key is saved. Fails if the files of the newest point cannot be decrypted.
+  [[nodiscard]] Status unlock(DataKey key);
+  [[nodiscard]] const std::optional<DataKey>& key() const { return key_; }
+  // Returns the key if it covers the parts of deltas.
+  [[nodiscard]] std::optional<DataKey> part_key() const;
+
   // Replaces the record durably, and removes the redo deltas up to `record.applied`.
   // Precondition: `record.applied` does not decrease.
   [[nodiscard]] Status save(ReplicaRecord record);
@@ -121,6 +132,7 @@ class DeltaLog {
   std::string path_;
   JournalContent content_;
   bool is_new_ = false;
+  std::optional<DataKey> key_;
   PointFiles files_;  // at the newest point
   std::uint64_t delta_space_ = 0;
   File upload_;

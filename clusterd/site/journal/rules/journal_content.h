@@ -23,8 +23,10 @@ struct PointFiles {
   // standby_point_domain() when the point arrived, so that no later offer can change its meaning.
   std::string standby{};
   bool is_local = false;  // `domain` is this site's own, from before a switchover
+  // In the files of a journal that has a key, this takes the place of `firmware`.
+  std::string encrypted_firmware{};
 
-  CLUSTERD_FIELDS(s.firmware, s.domain, s.standby, s.is_local);
+  CLUSTERD_FIELDS(s.firmware, s.domain, s.standby, s.is_local, s.encrypted_firmware);
   friend bool operator==(const PointFiles&, const PointFiles&) = default;
 };
 
@@ -70,6 +72,16 @@ struct Rewind {
   CLUSTERD_FIELDS(s.from, s.deltas);
 };
 
+// The DataKey of a journal, encrypted like the firmware state of the cluster (journal_key.h).
+struct JournalKey {
+  FirmwareKeyId sealed_with;
+  Ciphertext content;
+  bool covers_disks =
+      false;  // it encrypts the parts of new deltas too, and not only firmware files
+
+  CLUSTERD_FIELDS(s.sealed_with, s.content, s.covers_disks);
+};
+
 struct ReplicaRecord {
   std::uint64_t term = 0;  // with `since`, as in KeptVm
   ClusterTime since;
@@ -87,10 +99,11 @@ struct ReplicaRecord {
   // Reverts an unfinished application, so that a delta that cannot be applied blocks no earlier
   // point. It is set if `touched` exceeds both `applied` and `oldest`.
   std::optional<Rewind> reversal{};
-  std::optional<Rewind> rewind{};  // must be completed before anything else uses the disks
+  std::optional<Rewind> rewind{};   // must be completed before anything else uses the disks
+  std::optional<JournalKey> key{};  // may be removed only together with all points
 
   CLUSTERD_FIELDS(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.files, s.awaits_seed,
-                  s.damaged, s.activated, s.spare, s.oldest, s.reversal, s.rewind);
+                  s.damaged, s.activated, s.spare, s.oldest, s.reversal, s.rewind, s.key);
 };
 
 struct JournalContent {

@@ -74,6 +74,13 @@ TEST_CASE("test copy: it keeps what the guest needs, and lists what it lacks") {
   CHECK_THAT(copy.omitted, Catch::VectorContains(std::string("future")));
 }
 
+TEST_CASE("test copy: encrypted overlays have the secret of the test") {
+  block::TestCopyPlan encrypted = plan();
+  encrypted.secret = "own-secret";
+  CHECK_THAT(block::make_test_copy(kProduction, encrypted).value().xml,
+             Catch::Contains(R"(<secret type="passphrase" uuid="own-secret")"));
+}
+
 TEST_CASE("test copy: automatically selected firmware gets its own variables") {
   const auto copy =
       block::make_test_copy(kProduction, plan("<domain><os firmware='efi'/></domain>"));

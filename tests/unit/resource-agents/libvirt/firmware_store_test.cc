@@ -204,6 +204,10 @@ TEST_CASE_METHOD(TwoHosts, "firmware store: a file from another run loses, and i
   CHECK(get(a.vars) == "vars two");
   CHECK(get(a.tpm) == "tpm two");
   CHECK(a.saved() == std::set<std::string>{"vars one", "never logged"});
+  for (const auto& entry : fs::recursive_directory_iterator(a.path)) {
+    if (!entry.is_regular_file() || get(entry.path()) != "never logged") continue;
+    CHECK(entry.path().string().starts_with(a.path + "/swtpm/"));
+  }
 }
 
 TEST_CASE_METHOD(TwoHosts, "firmware store: the captured file wins unless it has gone back") {

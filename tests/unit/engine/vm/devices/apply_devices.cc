@@ -227,7 +227,9 @@ TEST_CASE_METHOD(DeviceBench, "devices: hot-plugged vCPUs and memory count in th
   CHECK(resolved(state(), web_state())->size == Resources{gib(3), 3});
 }
 
-TEST_CASE_METHOD(DeviceBench, "devices: an attached LUKS disk warns where it would be decrypted") {
+TEST_CASE_METHOD(DeviceBench, "devices: an attached LUKS disk warns only below feature level 4") {
+  cluster.state().feature_level = GENERATE(3U, 4U);
+  const bool decrypts = state().feature_level < 4;
   const bool backed_up = GENERATE(false, true);
   const bool replicated = GENERATE(false, true);
   if (backed_up) cluster.declaration("web").policy.backup.emplace().repository = "vault";
@@ -243,8 +245,10 @@ TEST_CASE_METHOD(DeviceBench, "devices: an attached LUKS disk warns where it wou
     return std::ranges::count(state().history, warning,
                               [](const auto& event) { return event.second.notice; });
   };
-  CHECK(warnings(notice::backup_scratch_decrypted("web", "vdb")) == (backed_up ? 1 : 0));
-  CHECK(warnings(notice::config_journal_decrypted("web", "vdb")) == (replicated ? 1 : 0));
+  CHECK(warnings(notice::backup_scratch_decrypted("web", "vdb")) ==
+        (decrypts && backed_up ? 1 : 0));
+  CHECK(warnings(notice::config_journal_decrypted("web", "vdb")) ==
+        (decrypts && replicated ? 1 : 0));
   CHECK(warnings(notice::backup_scratch_decrypted("web", "vdc")) == 0);
 }
 
