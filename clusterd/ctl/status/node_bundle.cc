@@ -14,6 +14,7 @@
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/ssh.h"
+#include "clusterd/ctl/status/digest_map.h"
 #include "clusterd/ctl/status/known_secrets.h"
 #include "clusterd/ctl/status/redacted_recording.h"
 #include "clusterd/notices/ctl.h"
@@ -173,9 +174,10 @@ NodeBundle collect_local_bundle(const Options& options) {
   if (recording.segments.empty()) bundle.problems.push_back(notice::ctl_bundle_secrets_unknown());
   for (const auto& [file, bytes] : recording.segments) bundle.files[file] = bytes;
   const KnownSecrets secrets(recording.secrets);
-  for (const auto& [file, text] : texts) bundle.files[file] = secrets.hide_in(text);
+  for (const auto& [file, text] : texts)
+    bundle.files[file] = hide_digests_in(secrets.hide_in(text));
   for (Notice& problem : bundle.problems) {
-    for (NoticePart& part : problem.parts) part.text = secrets.hide_in(part.text);
+    for (NoticePart& part : problem.parts) part.text = hide_digests_in(secrets.hide_in(part.text));
   }
   return bundle;
 }

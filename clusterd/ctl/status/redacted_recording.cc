@@ -57,18 +57,11 @@ bool SegmentRedactor::continues_at(const RecordingHead& head) {
 
 bool SegmentRedactor::restore(const std::string& checkpoint) {
   original_ = Controller::restore(checkpoint);
-  const auto restore_redacted = [&] {
-    const auto redacted = redactor_.redact_checkpoint(checkpoint);
-    redacted_ = redacted ? Controller::restore(*redacted) : nullptr;
-    return redacted_ != nullptr;
-  };
-  if (!original_ || !restore_redacted()) return false;
-  // The checkpoint has digests of the secrets, which the engine compares with new ones.
-  const NodeBoot host{original_->self().node, original_->self().boot};
-  const bool has_plans = redactor_.learn_plan_digests(original_->state(), redacted_->state());
-  const bool has_assignment =
-      redactor_.learn_assignment_digest(original_->state(), redacted_->state(), host);
-  return !(has_plans || has_assignment) || restore_redacted();
+  if (!original_) return false;
+  redactor_.learn_state(original_->state(), {original_->self().node, original_->self().boot});
+  const auto redacted = redactor_.redact_checkpoint(checkpoint);
+  redacted_ = redacted ? Controller::restore(*redacted) : nullptr;
+  return redacted_ != nullptr;
 }
 
 SegmentRedactor::Outcome SegmentRedactor::step(const RecordedStep& recorded,
@@ -77,8 +70,9 @@ SegmentRedactor::Outcome SegmentRedactor::step(const RecordedStep& recorded,
   const Effects& expected = original_->step(recorded.input.now, recorded.input.event);
   const Effects& effects = redacted_->step(redacted.now, redacted.event);
   if (original_->state().position != before) {
-    redactor_.learn_plan_digests(original_->state(), redacted_->state());
+    redactor_.digests().follow_state(original_->state(), redacted_->state());
   }
+  redactor_.digests().learn_effects(expected, effects);
   const Digest expected_digest = digest_of(expected);
   const Digest digest = digest_of(effects);
   const bool is_same = digest == expected_digest || redactor_.are_same_decisions(expected, effects);

@@ -4,18 +4,36 @@
 
 #include <algorithm>
 #include <memory>
+#include <vector>
 
 #include "clusterd/base/assert.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/engine/components.h"
-#include "clusterd/engine/data/offers/offers.h"
-#include "clusterd/engine/data/sites/assignment.h"
-#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/serialization.h"
 
 namespace clusterd::ctl {
+namespace {
+
+// Returns whether T is a set or a map whose order the redaction of its keys can change.
+template <class T>
+constexpr bool has_redacted_keys() {
+  using namespace serialize_detail;
+  const auto may_change = []<class Key>(std::type_identity<Key>) {
+    return std::is_same_v<Key, Digest> || !(std::is_scalar_v<Key> || is_strong_id<Key>::value);
+  };
+  if constexpr (is_packable<T>) {
+    return false;
+  } else if constexpr (is_set<T>::value) {
+    return may_change(std::type_identity<typename T::value_type>());
+  } else if constexpr (is_map<T>::value) {
+    return may_change(std::type_identity<typename T::key_type>());
+  }
+  return false;
+}
+
+}  // namespace
 
 // A SizedSink that receives each value before it is encoded, at any depth.
 class Redactor::Sink : public SizedSink {
@@ -23,6 +41,9 @@ class Redactor::Sink : public SizedSink {
   // With `compares`, the sink omits stand-ins and digests, and the result cannot be decoded.
   explicit Sink(Redactor& redactor, bool compares = false)
       : redactor_(redactor), compares_(compares) {}
+
+  // Makes the sink learn the digests of each state that it receives, before it encodes that state.
+  void learn_states() { learns_states_ = true; }
 
   // The encoders of base/serialize.h find this overload for every member and element.
   template <class T>
@@ -46,12 +67,12 @@ class Redactor::Sink : public SizedSink {
       add_xml(value);
     } else if constexpr (std::is_same_v<T, Digest>) {
       add_digest(value);
-    } else if constexpr (std::is_same_v<T, Ack> || std::is_same_v<T, DigestChecker>) {
-      // A digest of the state would confirm a guessed secret, and is only compared with others.
-      const bool before = std::exchange(hides_digests_, true);
+    } else if constexpr (std::is_same_v<T, ClusterState>) {
+      if (learns_states_) redactor_.learn_state(value, redactor_.host_);
       encode(value);
-      hides_digests_ = before;
-    } else if constexpr (requires(T & copy) { hide_members(copy); }) {
+    } else if constexpr (has_redacted_keys<T>()) {
+      add_sorted(value);
+    } else if constexpr (requires(T& copy) { hide_members(copy); }) {
       T copy = value;
       hide_members(copy);
       add_members(copy);
@@ -59,6 +80,52 @@ class Redactor::Sink : public SizedSink {
       if (redactor_.is_learning_) learn(value);
       add_members(value);
     }
+  }
+
+  // The decoder accepts keys only in ascending order.
+  template <class T>
+  void add_sorted(const T& container) {
+    if (redactor_.is_learning_) learn(container);
+    if (redactor_.is_learning_ || container.size() < 2) return encode(container);
+    encode(static_cast<std::uint32_t>(container.size()));
+    if (compares_) return add_unordered(container);
+    if constexpr (serialize_detail::is_set<T>::value) {
+      std::vector<typename T::value_type> keys;
+      for (const auto& key : container) keys.push_back(redacted(key));
+      std::sort(keys.begin(), keys.end());
+      for (const auto& key : keys) write(static_cast<SizedSink&>(*this), key);
+    } else {
+      using Element = std::remove_cvref_t<decltype(container.begin()->second)>;
+      std::multimap<typename T::key_type, const Element*> entries;
+      for (const auto& [key, element] : container) entries.emplace(redacted(key), &element);
+      for (const auto& [key, element] : entries) {
+        write(static_cast<SizedSink&>(*this), key);
+        add(*element);
+      }
+    }
+  }
+  template <class T>
+  void add_unordered(const T& container) {
+    std::multiset<std::string> entries;
+    for (const auto& entry : container) {
+      Sink sink(redactor_, true);
+      if constexpr (serialize_detail::is_set<T>::value) {
+        sink.add(entry);
+      } else {
+        sink.add(entry.first);
+        sink.add(entry.second);
+      }
+      entries.insert(std::move(sink).take());
+    }
+    for (const std::string& entry : entries) encode(entry);
+  }
+  template <class Key>
+  Key redacted(const Key& key) {
+    Sink sink(redactor_);
+    sink.add(key);
+    auto decoded = from_bytes<Key>(std::move(sink).take(), Layout::sized);
+    CLUSTERD_ASSERT(decoded.has_value());
+    return *std::move(decoded);
   }
 
   // The configuration tables mark the values that `get config` hides.
@@ -76,7 +143,7 @@ class Redactor::Sink : public SizedSink {
   void add_row(const Row& row, const Section&) {
     if constexpr (requires { row.format; }) {
       using Value = std::remove_cvref_t<decltype(row.value)>;
-      if constexpr (requires(Value & copy) { hide(copy); }) {
+      if constexpr (requires(Value& copy) { hide(copy); }) {
         if (row.format.is_confidential) {
           Value copy = row.value;
           hide(copy);
@@ -109,18 +176,12 @@ class Redactor::Sink : public SizedSink {
   }
   void hide_members(VmToTest& vm) { hide(vm.after_start); }
   void hide_members(Snapshot& snapshot) { snapshot.state.clear(); }  // see SnapshotArrived
-  // These digests would confirm a guessed secret, and the engine only compares them.
-  void hide_members(DomainFacts& domain) {
-    for (auto& [key, digest] : domain.settings.edit_all()) digest = stand_in(digest);
-  }
-  void hide_members(LiveChanges& changes) {
-    for (auto& [key, digest] : changes.settings) digest = stand_in(digest);
-  }
-  void hide_members(VmDeclaration& vm) {
-    for (auto& [target, digest] : vm.filled_with) digest = stand_in(digest);
-  }
-  void hide_members(Volume& volume) {
-    if (volume.pristine) volume.pristine = stand_in(*volume.pristine);
+  void hide_members(Need& need) {
+    if (compares_) {
+      need.details.erase(need_detail::kDigest);
+    } else if (!redactor_.is_learning_) {
+      redactor_.digests_.replace_in(need);
+    }
   }
 
   template <class T>
@@ -148,8 +209,15 @@ class Redactor::Sink : public SizedSink {
   void learn(const ReportFirmware& report) {
     ReportFirmware redacted = report;
     for (auto& [kind, file] : redacted.files) file.content = stand_in(file.content);
-    redactor_.recomputed_[report_digest(report)] = report_digest(redacted);
+    redactor_.digests_.learn(report_digest(report), report_digest(redacted));
   }
+  // The engine computes these digests again, and they cover no secret.
+  void learn(const KnownDisks& disks) { keep(disks.seed); }
+  void learn(const PlanAuditor& auditor) { keep(auditor.replicas_digest()); }
+  void learn(const ConditionMonitor& monitor) {
+    for (const Digest key : monitor.journal_needs()) keep(key);
+  }
+  void keep(Digest digest) { redactor_.digests_.learn(digest, digest); }
   void learn_xml(const std::string& xml) {
     if (!redactor_.is_learning_ || !redactor_.seen_xml_.insert(digest_of(xml)).second) return;
     for (const std::string& value : domain::masked_values(xml)) learn_secret(value);
@@ -160,16 +228,19 @@ class Redactor::Sink : public SizedSink {
 
   // ---- Texts and digests ----
 
-  // The engine never parses the XML, so only its size and its digest remain. text() is then empty.
+  // The engine never parses the XML, so text() becomes empty. The sizes count against the limit of
+  // the state. They are rounded, because the exact ones would rule out most guesses of a password.
   void add_xml(const CompressedText& xml) {
     if (redactor_.is_learning_ && !redactor_.seen_xml_.contains(xml.digest())) {
       learn_xml(xml.text());
     }
     const std::size_t at = open();
     CompressedText::fields(xml, [&](std::uint32_t size, Digest digest, const std::string& stored) {
-      encode(size);
-      encode(digest);
-      encode(std::string(stored.size(), '\0'));
+      constexpr std::size_t kUnit = 256;
+      const auto rounded = [](std::size_t bytes) { return (bytes + kUnit - 1) / kUnit * kUnit; };
+      encode(static_cast<std::uint32_t>(rounded(size)));
+      add_digest(digest);
+      encode(std::string(rounded(stored.size()), '\0'));
     });
     close(at);
   }
@@ -179,19 +250,28 @@ class Redactor::Sink : public SizedSink {
       learn_xml(text);
       return encode(std::string());
     }
-    if (redactor_.is_learning_) return;
+    if (redactor_.is_learning_) {
+      redactor_.texts_.try_emplace(digest_of(text), text);
+      return;
+    }
     // An effect may have a copy of a confidential value, outside of its section.
     if (compares_ && (redactor_.stand_ins_.contains(text) || redactor_.issued_.contains(text))) {
       return;
     }
-    encode(redactor_.known_.hide_in(text));
+    encode(redacted_text(text));
+  }
+  std::string redacted_text(const std::string& text) {
+    const std::string kept = redactor_.known_.hide_in(text);
+    if (!compares_) return redactor_.digests_.replace_in(kept);
+    return replace_digests_in(kept, [](Digest, std::string_view) { return std::string(); });
   }
 
   void add_digest(Digest digest) {
-    if (compares_) return;
-    if (hides_digests_) return encode(stand_in(digest));
-    const auto recomputed = redactor_.recomputed_.find(digest);
-    encode(recomputed == redactor_.recomputed_.end() ? digest : recomputed->second);
+    if (compares_ || redactor_.is_learning_) return;
+    // The engine identifies paths and certificates by their digests.
+    const auto text = redactor_.texts_.find(digest);
+    if (text != redactor_.texts_.end()) return encode(digest_of(redacted_text(text->second)));
+    encode(redactor_.digests_.replace(digest));
   }
 
   // ---- Stand-ins ----
@@ -231,15 +311,10 @@ class Redactor::Sink : public SizedSink {
     content.resize(std::max(size, content.size()));
     return content;
   }
-  Digest stand_in(Digest digest) {
-    if (digest == Digest{}) return digest;
-    auto& all = redactor_.digest_stand_ins_;
-    return all.try_emplace(digest, Digest(all.size() + 1)).first->second;
-  }
 
   Redactor& redactor_;
   const bool compares_;
-  bool hides_digests_ = false;
+  bool learns_states_ = false;
 };
 
 void Redactor::learn(const Segment& segment) {
@@ -267,21 +342,16 @@ std::set<std::string> Redactor::finish_learning() {
   return std::move(secrets_);
 }
 
-bool Redactor::learn_plan_digests(const ClusterState& original, const ClusterState& redacted) {
-  bool has_learned = false;
-  for (const auto& [name, plan] : original.config.recovery_plans) {
-    if (plan.received || !owns_plan(original, name) || !owns_plan(redacted, name)) continue;
-    const Digest offer = offer_digest(original, name);
-    if (recomputed_.try_emplace(offer, offer_digest(redacted, name)).second) has_learned = true;
+void Redactor::learn_state(const ClusterState& state, const NodeBoot& host) {
+  host_ = host;
+  // The digest of a message to another site covers digests that only the first round replaces.
+  for (int round = state.sites.peers.empty() ? 1 : 2; round > 0; --round) {
+    Sink sink(*this);
+    write(sink, state);
+    const auto redacted = from_bytes<ClusterState>(std::move(sink).take(), Layout::sized);
+    if (!redacted) return;  // the caller fails for the same reason
+    digests_.learn_state(state, *redacted, host);
   }
-  return has_learned;
-}
-
-bool Redactor::learn_assignment_digest(const ClusterState& original, const ClusterState& redacted,
-                                       const NodeBoot& host) {
-  const Digest before = assignment_of(original, host).inputs;
-  const Digest after = assignment_of(redacted, host).inputs;
-  return before != after && recomputed_.try_emplace(before, after).second;
 }
 
 std::optional<std::string> Redactor::redact_checkpoint(std::string_view checkpoint) {
@@ -296,6 +366,7 @@ std::optional<std::string> Redactor::redact_checkpoint(std::string_view checkpoi
 
 std::optional<RecordedEvent> Redactor::redact(const RecordedEvent& input) {
   Sink sink(*this);
+  sink.learn_states();
   write(sink, input);
   return from_bytes<RecordedEvent>(std::move(sink).take(), Layout::sized);
 }

@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "clusterd/codec/recording.h"
+#include "clusterd/ctl/status/digest_map.h"
 #include "clusterd/ctl/status/known_secrets.h"
 
 namespace clusterd::ctl {
@@ -22,12 +23,11 @@ class Redactor {
   void learn(const Segment& segment);
   // Returns the secrets that no text may contain. From now on they are hidden wherever they occur.
   [[nodiscard]] std::set<std::string> finish_learning();
-  // Makes later results contain the digests that the engine computes for the recovery plans of
-  // `redacted`, in place of those for `original`. Returns whether any of them was unknown.
-  bool learn_plan_digests(const ClusterState& original, const ClusterState& redacted);
-  // The same for the digest by which the node `host` notices a change of its replication work.
-  bool learn_assignment_digest(const ClusterState& original, const ClusterState& redacted,
-                               const NodeBoot& host);
+  // Learns the digests that the engine of `host` derives from the state. Call it before
+  // redact_checkpoint(), with the state in that checkpoint.
+  void learn_state(const ClusterState& state, const NodeBoot& host);
+  // Must be kept informed of the steps that run on the original and the redacted inputs.
+  [[nodiscard]] DigestMap& digests() { return digests_; }
 
   // Both return nullopt if the checkpoint, or the result, does not decode.
   [[nodiscard]] std::optional<std::string> redact_checkpoint(std::string_view checkpoint);
@@ -48,8 +48,9 @@ class Redactor {
   KnownSecrets known_;
   std::map<std::string, std::string> stand_ins_;  // by secret
   std::set<std::string> issued_;                  // the values of stand_ins_
-  std::map<Digest, Digest> digest_stand_ins_;
-  std::map<Digest, Digest> recomputed_;  // digests that the engine derives from secrets
+  std::map<Digest, std::string> texts_;           // those that are not replaced, by their digests
+  DigestMap digests_;
+  NodeBoot host_;
 };
 
 }  // namespace clusterd::ctl

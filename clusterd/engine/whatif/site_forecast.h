@@ -38,6 +38,7 @@ class PlanAuditor {
   // Makes no forecast while the log and the conditions of the replicas are unchanged. The pause
   // between two forecasts grows with their cost.
   void reconcile(StepContext& context, const std::map<VmId, VmReplication>& observed);
+  [[nodiscard]] Digest replicas_digest() const { return replicas_; }
 
   CLUSTERD_FIELDS(s.audited_, s.next_, s.next_poll_, s.replicas_, s.unchecked_since_);
 

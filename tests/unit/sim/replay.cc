@@ -5,15 +5,22 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
+#include <tuple>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/codec/recording.h"
+#include "clusterd/ctl/status/digest_map.h"
 #include "clusterd/ctl/status/known_secrets.h"
 #include "clusterd/ctl/status/redacted_recording.h"
 #include "clusterd/engine/controller.h"
+#include "clusterd/engine/data/backup/job_rules.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/run.h"
+#include "tests/support/cases.h"
 #include "tests/support/catch.h"
 
 namespace replay_test {
@@ -134,6 +141,62 @@ std::vector<std::string> failover_with_secrets() {
   cluster.power_cut(1);
   REQUIRE(cluster.run_until([&] { return cluster.all_run(); }, minutes(2)));
   return cluster.node(2).recording().segments();
+}
+
+// Returns n2's recording of a cluster that has `password` in each place that may contain one. It
+// includes a change of the configuration and a failover.
+std::vector<std::string> run_with_password(const std::string& password) {
+  SimOptions options = recorded();
+  options.adjust = [&](Declarations& all) {
+    set_xml(all, "vm1", "<graphics passwd='" + password + "'/>");
+    set_xml(all, "vm2", "<description>" + password + std::string(999, '.') + "</description>");
+    all.vms["vm1"].domain.needs.insert({NeedKind::definition, "vm1"});
+    all.vms["vm1"].domain.needs.insert(
+        {NeedKind::readable_path, fmt::format("/cd.iso?{}", digest_of(password).value)});
+    all.resources["dummy"] = {.agent = "ocf:heartbeat:Dummy", .parameters = {{"a", password}}};
+  };
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  ApplyConfiguration apply;
+  apply.base = cluster.node(2).state().config.version;
+  apply.upsert.profiles["checked"].health.emplace().probes = {
+      {.name = "db", .kind = ProbeKind::exec, .command = {"/bin/db", password}}};
+  REQUIRE(cluster.request(NodeId(2), apply).code == ReplyCode::done);
+  VolumeCommand create{{.volume = {"shared", "seed"}, .vm = "seeded", .source = "/shared/seed"}};
+  create.order.content.seed["user-data"] = "password: " + password;
+  cluster.request(NodeId(2), create);
+  cluster.power_cut(1);
+  REQUIRE(cluster.run_until([&] { return cluster.all_run(); }, minutes(2)));
+  return cluster.node(2).recording().segments();
+}
+
+// Returns the digests that cover a domain XML or a log entry, in the forms in which they are
+// stored.
+std::set<std::string> confirming_values(const std::vector<std::string>& segments) {
+  std::set<std::string> values;
+  for (const std::string& bytes : segments) {
+    const auto segment = std::get<Segment>(parse_segment(bytes));
+    const auto controller = Controller::restore(segment.head.checkpoint);
+    for (const RecordedStep& step : segment.steps) {
+      const auto* delivered = std::get_if<Delivered>(&step.input.event);
+      if (delivered != nullptr) values.insert(to_bytes(delivered->digest));
+      std::ignore = controller->step(step.input.now, step.input.event);
+      values.insert(to_bytes(controller->state().position.chain));
+      if (controller->state().position.chain != Digest{}) {
+        values.insert(new_point_id(controller->state()));
+      }
+    }
+    const ClusterState& state = controller->state();
+    for (const auto& [digest, xml] : state.config.domain_xml) values.insert(to_bytes(digest));
+    for (const auto& [id, vm] : state.vms) {
+      for (const auto& [key, need] : needs_of(state, vm)) {
+        if (need.kind != NeedKind::definition) continue;
+        values.insert({to_bytes(key), need.detail(need_detail::kDigest)});
+      }
+    }
+  }
+  values.erase(to_bytes(Digest{}));
+  return values;
 }
 
 }  // namespace
@@ -295,22 +358,62 @@ TEST_CASE("redaction: no secret remains, and the replay has the same timeline") 
         ctl::KnownSecrets({"INJECTED-vnc"}).hide_in(timeline_of(files_of(segments), {})));
 }
 
-TEST_CASE("redaction: the decisions of random runs stay the same") {
+TEST_CASE("redaction: clusters that differ only in a password have the same recording") {
+  const auto one = run_with_password("aaaaaaaa");
+  const auto other = run_with_password("x7!Kq2zP");
+  REQUIRE(one.size() == other.size());
+  REQUIRE_FALSE(static_cast<bool>(one == other));
+  for (const std::ptrdiff_t from : {std::ptrdiff_t{0}, std::ssize(one) / 2}) {
+    const ctl::RedactedRecording first = redacted({one.begin() + from, one.end()});
+    const ctl::RedactedRecording second = redacted({other.begin() + from, other.end()});
+    CHECK(first.problems.empty());
+    REQUIRE(std::ssize(first.segments) == std::ssize(one) - from);
+    CHECK(replay(files_of(first), {}).equal());
+    for (const auto& [name, bytes] : first.segments) {
+      const auto differs = std::ranges::mismatch(bytes, second.segments.at(name)).in1;
+      INFO("segment " << name << " after " << from << ", byte " << differs - bytes.begin());
+      CHECK(static_cast<bool>(bytes == second.segments.at(name)));
+    }
+  }
+}
+
+TEST_CASE("redaction: random runs keep their decisions, and lose the digests of secrets") {
   RunOptions options;
-  options.seed = 7;
-  options.sites = GENERATE(1U, 2U);
+  options.seed = GENERATE(range(std::uint64_t{7}, 7 + test::cases(1)));
+  const auto [sites, satellites] =
+      GENERATE(std::pair(1U, false), std::pair(2U, false), std::pair(1U, true));
+  options.sites = sites;
+  options.satellites = satellites;
   options.duration = minutes(2);
   options.record = true;
   for (const auto& [node, segments] : run_seed(options).recordings) {
-    INFO(options.sites << " " << node);
+    INFO("seed " << options.seed << ", sites " << options.sites << ", satellites "
+                 << options.satellites << ", " << node);
+    const ctl::KnownSecrets digests(confirming_values(segments));
     // The second half begins with a checkpoint that has digests of the secrets.
     for (const auto from : {segments.begin(), segments.begin() + std::ssize(segments) / 2}) {
       const std::vector<std::string> part(from, segments.end());
       const ctl::RedactedRecording recording = redacted(part);
+      INFO("from segment " << from - segments.begin() << ": "
+                           << (recording.problems.empty() ? "" : render(recording.problems[0])));
       CHECK(recording.problems.empty());
       CHECK(recording.segments.size() == part.size());
       CHECK(replay(files_of(recording), {}).equal());
+      CHECK(std::ranges::none_of(recording.segments, [&](const auto& segment) {
+        return digests.occur_in(segment.second);
+      }));
     }
+  }
+}
+
+TEST_CASE("redaction: a log or a document loses its digests, and keeps its numbers") {
+  CHECK(ctl::hide_digests_in(R"({"point":"0123456789abcdef","id":"1234567890123456"})") ==
+        R"({"point":"[hidden]","id":"[hidden]"})");
+  CHECK(ctl::hide_digests_in("https:cd.iso?12345678901234567890@x, vm1.0123456789abcdef") ==
+        "https:cd.iso?[hidden]@x, vm1.[hidden]");
+  for (const char* kept : {R"({"size": 1234567890123456,"load":[1.234567890123456e-05]})",
+                           "wwn-0x5000c500a1b2c3d4", "0123456789abcdef0123456789abcdef"}) {
+    CHECK(ctl::hide_digests_in(kept) == kept);
   }
 }
 

@@ -23,6 +23,17 @@ constexpr Duration kRenewalRetry = std::chrono::minutes(1);
 
 }  // namespace
 
+PublishSiteView site_message(const ClusterState& state, const std::string& site) {
+  return {site, own_view(state, site), offer_exchange(state, site)};
+}
+
+Digest content_digest(PublishSiteView message) {
+  message.view->index = {};
+  Hasher hasher;
+  write(hasher, message);
+  return hasher.digest();
+}
+
 std::map<std::string, PeerSite> paired_sites(const ClusterState& state) {
   std::map<std::string, PeerSite> peers;
   for (const auto& [site, credentials] : state.sites.credentials) {
@@ -156,12 +167,9 @@ void SiteMessenger::publish(StepContext& context, const std::string& site, Link&
     return;
   }
   if (changed || link.content == Digest{}) {
-    PublishSiteView message{site, own_view(state, site), offer_exchange(state, site)};
-    const LogIndex index = std::exchange(message.view->index, LogIndex{});
-    Hasher hasher;
-    write(hasher, message);
-    message.view->index = index;
-    if (std::exchange(link.content, hasher.digest()) != hasher.digest()) {
+    PublishSiteView message = site_message(state, site);
+    const Digest content = content_digest(message);
+    if (std::exchange(link.content, content) != content) {
       if (!link.pending) link.ask_at = context.now() + kViewDurabilityWait;
       link.pending = std::move(message);
     }

@@ -63,5 +63,9 @@ class SiteMessenger {
 
 // Returns the sites that are declared and paired.
 [[nodiscard]] std::map<std::string, PeerSite> paired_sites(const ClusterState& state);
+// Returns what this site publishes to one of those.
+[[nodiscard]] PublishSiteView site_message(const ClusterState& state, const std::string& site);
+// Returns a digest of that message that does not depend on its log index.
+[[nodiscard]] Digest content_digest(PublishSiteView message);
 
 }  // namespace clusterd

@@ -19,6 +19,8 @@ class ConditionMonitor {
   void on(const ResourcesChecked& event);
   // Proposes ReportConditions while the conditions differ from the state.
   void reconcile(StepContext& context, const ReadinessMonitor& readiness);
+  // Returns the keys of the needs that it has requested for the directories of journals.
+  [[nodiscard]] const std::set<Digest>& journal_needs() const { return journals_; }
 
   CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_, s.journals_,
                   s.journal_checks_, s.journal_faults_);

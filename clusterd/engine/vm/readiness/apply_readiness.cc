@@ -52,15 +52,7 @@ void follow_definition(VmReadiness& known, const Needs& needs) {
 void follow_needs(ClusterState& state, VmState& vm) {
   const Needs needs = needs_of(state, vm);
   if (state.feature_level >= 4) follow_definition(vm.readiness, needs);
-  Digest all;
-  if (!needs.empty()) {
-    Hasher hasher;
-    // An edit of the XML alone keeps the conclusions, until each node has validated it.
-    for (const auto& [key, need] : needs) {
-      if (need.kind != NeedKind::definition) write(hasher, key);
-    }
-    all = hasher.digest();
-  }
+  const Digest all = needs_digest(needs);
   VmReadiness& known = vm.readiness;
   if (known.needs == all) return;
   known.needs = all;

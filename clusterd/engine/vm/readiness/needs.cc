@@ -67,6 +67,16 @@ Needs needs_of(const ClusterState& state, const VmState& vm) {
   return needs;
 }
 
+Digest needs_digest(const Needs& needs) {
+  if (needs.empty()) return {};
+  Hasher hasher;
+  // An edit of the XML alone keeps the conclusions, until each node has validated it.
+  for (const auto& [key, need] : needs) {
+    if (need.kind != NeedKind::definition) write(hasher, key);
+  }
+  return hasher.digest();
+}
+
 Readiness readiness_on(const VmState& vm, NodeId node) {
   const VmReadiness& known = vm.readiness;
   if (known.needs == Digest{} || known.ready.contains(node)) return Readiness::ready;

@@ -15,6 +15,8 @@ using Needs = std::map<Digest, Need>;  // by key_of()
 // Returns what a node must provide for the VM's next start, except the paths that its resource
 // agents activate. A deleted VM needs nothing.
 [[nodiscard]] Needs needs_of(const ClusterState& state, const VmState& vm);
+// Returns the value of VmReadiness::needs for these needs.
+[[nodiscard]] Digest needs_digest(const Needs& needs);
 
 // Returns true if an agent that clusterd does not know may activate this path from needs_of(). The
 // path is checked, but its absence proves nothing.
