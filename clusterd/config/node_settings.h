@@ -73,6 +73,12 @@ struct NodeSettings {
       Key("web_names", s.web_names, as::kName));
 };
 
+// Returns the UDP port for watchdog leases, or 0. Those above link_probe_port belong to Corosync.
+[[nodiscard]] inline std::uint16_t lease_port(const NodeSettings& settings) {
+  return static_cast<std::uint16_t>(settings.link_probe_port == 0 ? 0
+                                                                  : settings.link_probe_port - 1);
+}
+
 // Returns the settings, or all errors in the order of the file. A missing file yields the defaults.
 [[nodiscard]] std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& file);
 

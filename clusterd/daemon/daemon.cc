@@ -34,6 +34,7 @@
 #include "clusterd/daemon/monitors/libvirt_watch.h"
 #include "clusterd/daemon/monitors/link_guard.h"
 #include "clusterd/daemon/monitors/mirror_guard.h"
+#include "clusterd/daemon/monitors/port_watch.h"
 #include "clusterd/daemon/monitors/sensor_watch.h"
 #include "clusterd/daemon/monitors/space_watch.h"
 #include "clusterd/daemon/monitors/split_rank.h"
@@ -690,6 +691,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
                        [this](Event event) { consume(std::move(event)); }, warn_from_any_thread()});
   CalendarWatch calendar(loop_, driver_->controller(), settings_.web_access.tls,
                          [this](Event event) { consume(std::move(event)); });
+  PortWatch ports(loop_, driver_->controller(), settings_,
+                  [this](const std::string& line) { log(qb::LogLevel::warning, line); });
   // WatchdogSec applies from here on, so loading a large state is not limited by it.
   ::sd_notify(0, "READY=1");
   notify_alive();

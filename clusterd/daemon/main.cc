@@ -11,16 +11,21 @@
 #include "clusterd/base/version.h"
 #include "clusterd/config/node_settings.h"
 #include "clusterd/daemon/daemon.h"
+#include "clusterd/daemon/ports_file.h"
 #include "clusterd/daemon/unreleased_state.h"
+#include "clusterd/os/port_reservation.h"
 #include "resource-agents/readiness/check_service.h"
 
 namespace {
 
 constexpr const char* kUsage =
-    "usage: clusterd [--config FILE] [--check-config] | --release-guests | --version\n"
+    "usage: clusterd [--config FILE] [--check-config | --reserve-ports]\n"
+    "       clusterd --release-ports | --release-guests | --version\n"
     "  --config FILE    read this node's settings from FILE, if it exists\n"
     "                   (default: /etc/clusterd/clusterd.yaml)\n"
     "  --check-config   validate the settings, print any errors and exit\n"
+    "  --reserve-ports  reserve the ports of this node for root, and exit\n"
+    "  --release-ports  end that reservation, and exit\n"
     "  --release-guests thaw the guests and end the captures that a daemon has left\n";
 
 // The libvirt hook, which blocks unauthorized VM starts, has its directories fixed at build time.
@@ -34,6 +39,11 @@ clusterd::Status check_directories(const clusterd::config::NodeSettings& node) {
       fmt::format("state_dir and run_dir must be {} and {}, because the libvirt hook "
                   "(clusterd-qemu-hook) uses only these directories",
                   built.state_dir, built.run_dir)};
+}
+
+int finish(const clusterd::Status& status) {
+  if (!status) std::fprintf(stderr, "clusterd: %s\n", status.error().message.c_str());
+  return status ? 0 : 1;
 }
 
 int release_guests() {
@@ -55,11 +65,17 @@ int main(int argc, char** argv) {
         argc > 4 && std::strcmp(argv[4], clusterd::readiness::kHostMounts) == 0);
   }
   if (argc == 2 && std::strcmp(argv[1], "--release-guests") == 0) std::_Exit(release_guests());
+  if (argc == 2 && std::strcmp(argv[1], "--release-ports") == 0) {
+    return finish(clusterd::reserve_ports({}));
+  }
   std::string file = clusterd::config::kNodeSettingsFile;
+  bool reserves_ports = false;
   bool check_only = false;
   for (int i = 1; i < argc; ++i) {
     if (std::strcmp(argv[i], "--check-config") == 0) {
       check_only = true;
+    } else if (std::strcmp(argv[i], "--reserve-ports") == 0) {
+      reserves_ports = true;
     } else if (std::strcmp(argv[i], "--config") == 0 && i + 1 < argc) {
       file = argv[++i];
     } else {
@@ -67,6 +83,7 @@ int main(int argc, char** argv) {
       return 2;
     }
   }
+  if (reserves_ports && !check_only) return finish(clusterd::node_daemon::reserve_node_ports(file));
   const auto loaded = clusterd::config::load_node_settings(file);
   if (const auto* errors = std::get_if<clusterd::config::ConfigErrors>(&loaded)) {
     for (const auto& error : *errors) std::fprintf(stderr, "%s\n", error.str().c_str());

@@ -63,9 +63,7 @@ storage::HeartbeatClientOptions heartbeat_options(const config::NodeSettings& se
     const disks::DiskWatcherOptions installed;
     return disks::RbdTool(installed.rbd_program, installed.secrets).key_of(session, disk);
   };
-  // The ports above that of the link probes belong to Corosync.
-  if (settings.link_probe_port != 0)
-    options.port = static_cast<std::uint16_t>(settings.link_probe_port - 1);
+  options.port = config::lease_port(settings);
   options.on_poll = [&metrics](const std::string& storage, double seconds) {
     metrics.observe(metrics::Timed::heartbeat, storage, seconds);
   };

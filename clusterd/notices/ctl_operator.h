@@ -95,6 +95,9 @@ CLUSTERD_NOTICE(ctl_bundle_secrets_unknown, (),
                 "Check them before you share the bundle");
 CLUSTERD_NOTICE(ctl_bundle_replay_differs, (file, step),
                 "Without its secrets, {file} replays differently, first in its step {step}");
+CLUSTERD_NOTICE(doctor_ports_unreserved, (),
+                "clusterd-ports.service has failed or is masked, so a local user may be able to "
+                "take the port of a stopped service. See `systemctl status clusterd-ports`");
 CLUSTERD_NOTICE(ctl_bundle_written, (file),
                 "Wrote {file}. It contains names, addresses and logs, so read it before you share "
                 "it");

@@ -22,12 +22,16 @@ int port_of(const sockaddr_storage& address) {
   return ntohs(reinterpret_cast<const sockaddr_in&>(address).sin_port);
 }
 
-Result<Listening> listen_at(const std::string& where) {
+std::pair<std::string, std::string> split_listen_address(const std::string& where) {
   const std::size_t colon = where.rfind(':');
   std::string host = where.substr(0, colon);
   const bool brackets = host.size() > 2 && host.front() == '[' && host.back() == ']';
   if (brackets) host = host.substr(1, host.size() - 2);
-  const std::string port = colon == std::string::npos ? "" : where.substr(colon + 1);
+  return {host, colon == std::string::npos ? "" : where.substr(colon + 1)};
+}
+
+Result<Listening> listen_at(const std::string& where) {
+  const auto [host, port] = split_listen_address(where);
   addrinfo wanted{};
   wanted.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV | AI_PASSIVE;
   wanted.ai_socktype = SOCK_STREAM;

@@ -4,6 +4,7 @@
 #include <sys/socket.h>
 
 #include <string>
+#include <utility>
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
@@ -21,6 +22,10 @@ struct Listening {
 [[nodiscard]] Result<Listening> listen_at(const std::string& where);
 // Does the same for `port` on all IPv4 and IPv6 addresses.
 [[nodiscard]] Result<Listening> listen_on_all(int port);
+
+// Returns the address, without brackets, and the port in an argument of listen_at(). It checks
+// neither.
+[[nodiscard]] std::pair<std::string, std::string> split_listen_address(const std::string& where);
 
 // Returns the port of an IPv4 or IPv6 address.
 [[nodiscard]] int port_of(const sockaddr_storage& address);

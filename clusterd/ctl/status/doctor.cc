@@ -41,6 +41,7 @@
 #include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/hardware.h"
 #include "clusterd/notices/keys.h"
@@ -208,6 +209,13 @@ void examine_host(Checks& checks) {
     checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
   } else {
     checks.add("host", CheckResult::ok, notice::doctor_suspend_disabled());
+  }
+  // Like the checks below, this one is silent on a host without the object that it examines.
+  const auto unreserved = run_tool({"systemctl", "is-failed", "clusterd-ports.service"},
+                                   Duration(15'000), ToolStderr::discarded);
+  if ((unreserved && unreserved.value().succeeded) ||
+      host::is_unit_masked("clusterd-ports.service")) {
+    checks.add("host", CheckResult::warning, notice::doctor_ports_unreserved());
   }
   for (const char* directory : {"/var/lib/clusterd", "/etc/clusterd/secrets"}) {
     if (!has_permission_bit(directory, S_IRWXG | S_IRWXO)) continue;
