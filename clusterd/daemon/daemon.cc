@@ -312,6 +312,7 @@ void Daemon::run_driver() {
   const Stopwatch work;
   driver_->run_pending(watchdog::boottime());
   control_->update_access(driver_->controller().state());
+  adapters_->replication().set_feature_level(state().feature_level);
   metrics_->observe(metrics::Timed::event_loop, "", work.seconds());
   constexpr double kLongTurn = 0.1;
   constexpr Duration kTrimInterval{20000};  // a scratch state is freed without a long turn
