@@ -339,7 +339,8 @@ class Test:
         self.step("deltas pass through scratch_dir and the journal")
         self.write()
         sites.wait_protected(recovery)
-        expect(any(path.endswith("/parts") and size > 65536 for path, size in self.search().items()),
+        searched = self.search()
+        expect(any(path.endswith("/parts") and size > 65536 for path, size in searched.items()),
                "the packed delta was not searched")
         undo = os.path.join(recovery.topology.directory, "journal/*/deltas/*.undo")
         data = self.write()
