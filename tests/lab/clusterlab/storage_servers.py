@@ -81,7 +81,6 @@ class Ceph:
         self._directory = os.path.join(cluster.topology.directory, "ceph")
         self._conf = self._path("ceph.conf")
         self._keys = {}
-        self._mirror = None
         fsid = uuid.uuid4()
         write_file(self._conf,
                    CEPH_CONF.format(fsid=fsid, address=address, directory=self._directory))
@@ -142,17 +141,22 @@ class Ceph:
                    mode=0o600)
         other._run("rbd", "mirror", "pool", "peer", "bootstrap", "import", POOL, token)
         for ceph in (self, other):
-            ceph.restart_mirror()
+            ceph._start_mirror()
 
-    def restart_mirror(self):
-        """Kills the rbd-mirror daemon, if there is one, and starts it."""
-        if self._mirror:
-            self._mirror.kill()
+    def _start_mirror(self):
         # The daemon ignores -c for its connections to the pools.
-        self._mirror = spawn_detached(
+        spawn_detached(
             [*self._switch, "rbd-mirror", "-f", "--rbd-mirror-pool-replayers-refresh-interval=2",
              "--rbd-mirror-image-state-check-interval=2"],
             log=self._path("rbd-mirror.out"), env={**os.environ, "CEPH_CONF": self._conf})
+
+    def rbd(self, *words):
+        """Runs the `rbd` tool as the administrator, and returns its output."""
+        return self._run("rbd", *words)
+
+    def enter(self):
+        """Returns the prefix of a command that reaches this cluster, and finds its settings."""
+        return [*self._switch, "env", f"CEPH_CONF={self._conf}"]
 
     def images(self):
         return self._run("rbd", "ls").split()

@@ -26,7 +26,7 @@ def require_payload(sites, name, payload, what):
 
 
 def protect(sites):
-    """Returns the Ceph clusters of the home site and of the recovery site."""
+    """Returns the Ceph cluster of the recovery site."""
     near, far = Ceph(sites.home, "10.98.1.1"), Ceph(sites.recovery, "10.98.2.1")
     for ceph in (near, far):
         ceph.add_user("guest", private=True)
@@ -40,13 +40,13 @@ def protect(sites):
     sites.protect({"vm1": "n1"}, rpo="15s", storage_adapter="rbd-mirror",
                   disks={home: recovery, pool: pool}, recovery={"sections": section},
                   home={"hardware": {"vm1": {"disk_xml": near.add_image("vm1", "guest")}}})
-    return near, far
+    return far
 
 
 def body(scenario):
     sites = scenario.sites
     home, recovery = sites.home, sites.recovery
-    near, far = protect(sites)
+    far = protect(sites)
     with scenario.witness(data=False) as witness:
         scenario.step("a test boots a clone of the mirrored image")
         payload = backups.write_payload(sites, "vm1", PAYLOAD_KIB)
@@ -70,7 +70,6 @@ def body(scenario):
         network.batch(recovery.topology.switch_namespace, ["link set wan down"])
         backups.write_payload(sites, "vm1", PAYLOAD_KIB)
         sites.power_cut(recovery)
-        near.restart_mirror()  # as docs/guide/second-site.md requires
         sites.fail_over(home)
         sites.wait_owner(home)
         require_payload(sites, "vm1", payload, "the data of the last point")
