@@ -75,7 +75,8 @@ function(clusterd_unit_tests)
   add_test(NAME integration.fence_ipmi
     COMMAND ${run_file} "[#fence_ipmi]")
   add_test(NAME integration.fence_secrets
-    COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/fence_secrets.py ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+    COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/fence_secrets.py
+      ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   set_tests_properties(integration.fence_ipmi integration.fence_secrets
     PROPERTIES LABELS full TIMEOUT 300)
   # This test needs root, QEMU, and libvirt's QEMU driver.

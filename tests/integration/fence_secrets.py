@@ -3,8 +3,8 @@
 
 usage: fence_secrets.py HELPER_DIR [TEST...]
 
-The agents get the environment that clusterd gives them. The lab test snmp_pdu covers the daemon.
-This test needs root, and runs in network and pid namespaces of its own.
+The agents get the environment that clusterd gives them. The lab test fence_arguments covers the
+daemon. This test needs root, and runs in network and pid namespaces of its own.
 """
 
 import os
@@ -152,8 +152,8 @@ class Snmp(DeviceTest):
         for name in ("data", "cache"):
             (self.folder / name).mkdir()
             os.chown(self.folder / name, 1, 1)
-        # snmpsim selects the file by the community. The empty context of version 3 is "self".
-        for name in (COMMUNITY, "self"):
+        # snmpsim selects the file by the community. For version 3, it uses the transport.
+        for name in (COMMUNITY, "1.3.6.1.6.1.1.0"):
             (self.folder / f"data/{name}.snmprec").write_text(
                 f"1.3.6.1.2.1.1.2.0|6|1.3.6.1.4.1.318.1.3.4.2\n{OUTLETS}.3.1|2:writecache|value=1\n"
                 f"{OUTLETS}.4.1|4|n1\n1.3.6.1.6.3.1.1.6.1.0|2|0\n")

@@ -7,7 +7,7 @@ import select
 import subprocess
 import sys
 
-NOBODY = 65534
+UNPRIVILEGED = 65534
 
 
 @contextlib.contextmanager
@@ -27,8 +27,8 @@ def watch_arguments(popen=subprocess.Popen):
 
 def main():
     os.setgroups([])
-    os.setgid(NOBODY)
-    os.setuid(NOBODY)
+    os.setgid(UNPRIVILEGED)
+    os.setuid(UNPRIVILEGED)
     earlier = set(os.listdir("/proc"))
     seen = set()
     print("ready", flush=True)

@@ -170,7 +170,7 @@ TEST_CASE("satellite links: a beacon responds at its former address after the li
   CHECK(network.until_responding(true));
 }
 
-TEST_CASE("satellite links: an address of the state stays with its satellite, whoever lists it") {
+TEST_CASE("satellite links: a list cannot take an address of the state from its satellite") {
   Network network;
   network.voter.settings.listed = {{kOther, {"s5", {kAddress}}}};
   network.voter.links.configure(network.voter.settings);
