@@ -588,7 +588,7 @@ TEST_CASE("a disk that returns to its former image after a stop is compared") {
   bench.running = true;
   bench.restart();
   bench.replicate();
-  CHECK(bench.peer.hash_queries == 2);  // both are for vdb
+  CHECK(bench.peer.hash_queries == 3);  // vdb after the stop, and both disks after the start
 }
 
 TEST_CASE("a comparison continues where a page of hashes ends") {
