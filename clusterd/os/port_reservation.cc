@@ -52,7 +52,7 @@ void add_assignment(BindFilter& filter, int target, std::int32_t value) {
 }
 
 // Adds two instructions.
-void add_verdict(BindFilter& filter, bool allows) {
+void add_result(BindFilter& filter, bool allows) {
   add_assignment(filter, BPF_REG_0, allows ? 1 : 0);
   filter.push_back(instruction(BPF_JMP | BPF_EXIT, 0, 0, 0, 0));
 }
@@ -65,10 +65,10 @@ void add_exemptions(BindFilter& filter, std::uint64_t network) {
       instruction(BPF_LD | BPF_DW | BPF_IMM, BPF_REG_1, 0, 0, static_cast<std::int32_t>(network)));
   filter.push_back(instruction(0, 0, 0, 0, static_cast<std::int32_t>(network >> 32)));
   filter.push_back(instruction(BPF_JMP | BPF_JEQ | BPF_X, BPF_REG_0, BPF_REG_1, 2, 0));
-  add_verdict(filter, true);
+  add_result(filter, true);
   filter.push_back(instruction(BPF_JMP | BPF_CALL, 0, 0, 0, BPF_FUNC_get_current_uid_gid));
   filter.push_back(instruction(BPF_JMP32 | BPF_JNE | BPF_K, BPF_REG_0, 0, 2, 0));  // the uid
-  add_verdict(filter, true);
+  add_result(filter, true);
 }
 
 // Loads the arguments of bind(), with an IPv4 address in its mapped form.
@@ -105,7 +105,7 @@ void add_refusal(BindFilter& filter, const ReservedPort& port) {
   for (const auto& [target, value] : expected) {
     filter.push_back(instruction(BPF_JMP32 | BPF_JNE | BPF_K, target, 0, --to_next_port, value));
   }
-  add_verdict(filter, false);
+  add_result(filter, false);
 }
 
 // `fill` sets the arguments. The kernel rejects a call whose other bytes are not zero.
@@ -132,7 +132,7 @@ Result<Descriptor> load_bind_filter(const ReservedPorts& ports, bpf_attach_type 
   add_exemptions(filter, network);
   add_loads(filter, hook);
   for (const ReservedPort& port : ports) add_refusal(filter, port);
-  add_verdict(filter, true);
+  add_result(filter, true);
   Descriptor program(call_bpf(BPF_PROG_LOAD, [&](bpf_attr& load) {
     load.prog_type = BPF_PROG_TYPE_CGROUP_SOCK_ADDR;
     load.expected_attach_type = hook;

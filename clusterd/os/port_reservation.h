@@ -24,10 +24,10 @@ struct ReservedPort {
 
 using ReservedPorts = std::set<ReservedPort>;
 
-// Replaces the reservation of the caller's network namespace without a gap. It outlasts the caller,
-// until the next boot, and does not affect the sockets that are bound already. An empty set ends
-// it. Needs root, and the unified cgroup hierarchy at /sys/fs/cgroup. After a failure, each port
-// that is in both the previous set and `ports` is still reserved.
+// Replaces the reservation of the caller's network namespace without a gap. It remains after the
+// exit, until the next boot, and does not affect the sockets that are bound already. An empty set
+// ends it. Needs root, and the unified cgroup hierarchy at /sys/fs/cgroup. After a failure, each
+// port that is in both the previous set and `ports` is still reserved.
 [[nodiscard]] Status reserve_ports(const ReservedPorts& ports);
 
 }  // namespace clusterd

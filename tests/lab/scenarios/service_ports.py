@@ -21,7 +21,7 @@ IN_HOST = ["systemd-run", "--quiet", "--wait", "--pipe", "--collect", *port_user
 DEFAULTS = port_user.everywhere("tcp", 9465, 9466, 5404) + port_user.everywhere("udp", 5403, 5404)
 # Starts as early as an ordinary service can, and logs each port that it could have taken.
 EARLY_USER = """[Service]
-User=nobody
+User=65534
 ExecStart=/bin/sh -ec 'while :; do python3 /opt/bind.py "tcp 127.0.0.1 9466" "tcp :: 1234"; \
   sleep 0.1; done'
 StandardOutput=append:/var/log/early-user

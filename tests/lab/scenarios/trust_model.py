@@ -5,6 +5,7 @@ read a secret, to change the configuration, to become root, and to destroy a dis
 point. local_users.py, foreign_processes.py and roles.py test the other claims. No guest boots.
 """
 
+import contextlib
 import glob
 import hashlib
 import json
@@ -17,6 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from alert_evacuation import restart_with  # noqa: E402
 from clusterlab import backups, configs, generated_vms, view  # noqa: E402
+from clusterlab.hostile import hostile  # noqa: E402
 from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
@@ -69,6 +71,7 @@ class Lab:
         os.mkdir(f"{self.shared}/vms")
         write_file(f"{self.shared}/web.xml", domain("web", (
             f"<graphics type='vnc' passwd='{SECRETS['vnc']}'><listen type='socket'/></graphics>")))
+        user_data = f"#cloud-config\n# {SECRETS['userdata']}"
         health = {"probes": [{"name": "web", "script": {"command": ["/bin/x", SECRETS["probe"]]}}],
                   "repair": {"command": ["/bin/repair", SECRETS["repair"]]}}
         generated_vms.require_applied(
@@ -77,7 +80,7 @@ class Lab:
                  "seeded": {"memory": "64MiB", "state": "stopped",
                             "disks": {"vda": {"storage": "vms", "size": "4MiB"}},
                             "backup": {"repository": "vault", "every": "0s"},
-                            "cloud_init": {"user_data": f"#cloud-config\n# {SECRETS['userdata']}"}}},
+                            "cloud_init": {"user_data": user_data}}},
             resources={"dummy": {"agent": "ocf:heartbeat:Dummy",
                                  "parameters": {"fake": SECRETS["parameter"]}}})
 
@@ -165,6 +168,25 @@ def users_destroy_nothing(lab):
     expect(lab.data() == before, "nothing has changed")
 
 
+def readers_delay_no_operator(lab):
+    lab.step("a user with many uids uses up the connections of readers, but not those of operators")
+    with contextlib.ExitStack() as clients:
+        for uid in range(62000, 62008):
+            clients.enter_context(hostile(lab.node, uid, "idle", 16))
+        served = [user for user in (READER, OPERATOR)
+                  if lab.run_as(user, CLUSTERCTL, "--timeout", "1", "status").stdout]
+    expect(served == [OPERATOR], f"only the operator is served: {served}")
+
+
+def bundle_names_no_point(lab):
+    lab.step("a support bundle lacks the id of a restore point, which covers the whole log")
+    expect(lab.point in lab.cluster.ctl("n1", "history"), "the history has it")
+    reply = lab.cluster.ctl_json("n1", "support-bundle", "--local", "-o", "/run/bundle.tar.gz")
+    expect(not reply.has("ctl_bundle_replay_differs", "ctl_bundle_secrets_unknown"), f"{reply}")
+    text = lab.node.run(["sh", "-c", "tar -xOf /run/bundle.tar.gz | tr -cd '[:print:]'"]).stdout
+    expect("seeded" in text and lab.point not in text, "the bundle has only the name of its VM")
+
+
 def web_clients_only_read(lab):
     lab.step("no page, resource or metric has a secret")
     paths = ["/", "/?vm=web", "/?vm=seeded", "/?node=n1", *lab.routes("get")]
@@ -208,7 +230,8 @@ def web_clients_only_read(lab):
 
 def body(scenario):
     lab = Lab(scenario)
-    for part in (users_read_no_secret, users_destroy_nothing, web_clients_only_read):
+    for part in (users_read_no_secret, users_destroy_nothing, web_clients_only_read,
+                 readers_delay_no_operator, bundle_names_no_point):
         part(lab)
 
 
