@@ -12,10 +12,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab.fence_devices import wait_moved  # noqa: E402
+from clusterlab.fence_devices import wait_moved, wait_verified  # noqa: E402
 from clusterlab.partial_failures import wait_alarm  # noqa: E402
-from clusterlab.satellite_checks import (  # noqa: E402
-    PAST_TIMEOUT, harmless, keep_power, wait_fenceable)
+from clusterlab.satellite_checks import PAST_TIMEOUT, harmless, keep_power  # noqa: E402
 from clusterlab.scenario import run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.topology import RING_LINKS  # noqa: E402
@@ -31,7 +30,7 @@ def body(scenario):
     host = cluster.node(HOST)
     with scenario.witness() as witness:
         initialize_and_wait(cluster, {VM: HOST}, workers=[HOST], vms_per_node=1)
-        wait_fenceable(cluster, "n1")
+        wait_verified(cluster, "n1", f"bmc-{HOST}")
         with harmless(cluster), only_beacon(cluster, HOST):
             scenario.step(f"only the list of {HOST} has the new addresses")
             edit_list(host, host)
