@@ -10,6 +10,7 @@
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/model/api/inquiry.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/serialization.h"
 
@@ -176,6 +177,14 @@ class Redactor::Sink : public SizedSink {
   }
   void hide_members(VmToTest& vm) { hide(vm.after_start); }
   void hide_members(Snapshot& snapshot) { snapshot.state.clear(); }  // see SnapshotArrived
+  // The answers to an inquiry are encoded in the payload, with digests as their keys.
+  void hide_members(ControlReply& reply) {
+    const auto report = compares_ ? from_bytes<InquiryReport>(reply.payload) : std::nullopt;
+    if (!report) return;
+    Sink sink(redactor_, true);
+    sink.add(*report);
+    reply.payload = std::move(sink).take();
+  }
   void hide_members(Need& need) {
     if (compares_) {
       need.details.erase(need_detail::kDigest);

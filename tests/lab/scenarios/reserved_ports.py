@@ -18,6 +18,7 @@ from clusterlab.freezer import Freezer  # noqa: E402
 from clusterlab.port_user import AS_USER, bindable, everywhere  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
+from clusterlab.topology import LINKS  # noqa: E402
 from clusterlab.view import wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
@@ -94,7 +95,7 @@ def declared_ports(scenario, host):
     scenario.step("the port for sites is reserved once a site is declared, even before the daemon")
     cluster = scenario.cluster
     generated_vms.require_applied(
-        cluster, sites={"south": {"addresses": [cluster.node("n2").plan.address(0)]}})
+        cluster, sites={"south": {"addresses": [cluster.node("n2").plan.address(LINKS[0])]}})
     wait_until(lambda: "7443" in host.stored(), DEADLINE, "the daemon has stored the port")
     host.stop()
     host.clusterd("--release-ports")
@@ -110,7 +111,7 @@ def changed_ports(scenario, host):
         "metrics_listen: 127.0.0.1:9000\nweb_listen: '[::1]:40001'\nsite_listen: 0.0.0.0:7000\n"
         "console_port: 6000\nlink_probe_port: 6002\n"))
     changed = everywhere("tcp", 9000, 40001, 7000, 6000) + everywhere("udp", 6001, 6002)
-    proxy = [f"tcp {host.node.plan.address(0)} 9000"]
+    proxy = [f"tcp {host.node.plan.address(LINKS[0])} 9000"]
     expect(host.clusterd("--reserve-ports").returncode == 0, "it reports success")
     host.require(refused=changed + DEFAULTS, allowed=proxy)
     host.start()
