@@ -15,7 +15,7 @@ namespace {
 
 constexpr const char* kTable = "bridge clusterd_mirror_guests";
 
-// The rules for IP look past one VLAN tag. A second one with the id 0 would hide a packet from
+// The rules for IP skip one VLAN tag. A second one with the id 0 would hide a packet from
 // them, although its receiver ignores that tag.
 constexpr const char* kChains = R"(table {table} {{
   set ends_ip {{ type ipv4_addr . inet_service; }}

@@ -85,7 +85,8 @@ def check_alarm(cluster):
     n3 = cluster.node("n3")
     xml = bare_guest.domain_xml(f"<interface type='bridge'><source bridge='{BRIDGE}'/>"
                                 "<target dev='named0'/><model type='virtio'/></interface>")
-    n3.run(["virsh", "create", "/dev/stdin", "--paused"], stdin_text=xml.replace("vm1", "named"))
+    xml = xml.replace("vm1", "named").replace(f"<uuid>{bare_guest.UUID}</uuid>", "")
+    n3.run(["virsh", "create", "/dev/stdin", "--paused"], stdin_text=xml)
     wait_until(is_raised, DEADLINE, "the alarm is raised", 1.0)
     n3.run(["virsh", "destroy", "named"])
 

@@ -15,7 +15,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import pairs, view  # noqa: E402
-from clusterlab.guest_exec import in_guest  # noqa: E402
+from clusterlab.guest_exec import run_in_guest  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.pairs import DEADLINE, VM  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
@@ -29,9 +30,15 @@ COUNT_FRAMES = """table bridge six { counter frames {}; chain in {
 
 def sends_ipv6(lab, node):
     host = lab.cluster.node(node)
+
+    def virsh(_vm, *words):  # libvirt rejects a call to the agent during a checkpoint
+        def attempt():
+            result = host.run(["virsh", *words], check=False)
+            return result.returncode == 0 and result.stdout
+        return wait_until(attempt, 30.0, "the agent replies", 0.02)
     host.run(["nft", "-f", "-"], stdin_text=COUNT_FRAMES)
-    in_guest(lab.cluster, VM, "ip addr add fd00:99::2/64 dev eth0; sleep 2;"
-             " ip addr del fd00:99::2/64 dev eth0")
+    run_in_guest(virsh, VM, "ip addr add fd00:99::2/64 dev eth0; sleep 2;"
+                 " ip addr del fd00:99::2/64 dev eth0")
     listed = host.run(["nft", "--json", "list", "counter", "bridge", "six", "frames"]).stdout
     host.run(["nft", "delete", "table", "bridge", "six"])
     return json.loads(listed)["nftables"][-1]["counter"]["packets"] != 0
@@ -75,10 +82,10 @@ def failed_load(lab, writer):
     primary, secondary = lab.wait_protected()
     process, host = lab.qemu(primary).identity, lab.cluster.node(secondary)
     connections = writer.connections
-    overlay = "/var/lib/libvirt/qemu/domain-*/pair-hidden"
+    overlay = "/var/lib/libvirt/qemu/domain-*/pair-active"
     try:
         host.run(["sh", "-c", f"chattr +a {overlay}"])
-        wait_until(lambda: "pair-hidden" in host.run(
+        wait_until(lambda: "pair-active" in host.run(
             ["tail", "-n", "1", f"/var/log/libvirt/qemu/{VM}.log"]).stdout, 5.0,
             "the secondary fails to load a checkpoint", 0.1)
     finally:
@@ -86,7 +93,7 @@ def failed_load(lab, writer):
     holds_for(lambda: is_paused(host), 0.3, "the secondary remains paused", 0.1)
     since = view.last_event(lab.cluster, secondary)
     expect(end_primary(lab, process, secondary), "the guest is restarted")
-    expect("takeover_failed" in view.kinds(lab.cluster, secondary, since),
+    expect(has(view.events(lab.cluster, secondary, since), "takeover_failed"),
            "the secondary has refused to take over")
     writer.reconnect(connections)
 
