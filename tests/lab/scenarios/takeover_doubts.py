@@ -23,6 +23,9 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 from clusterlab.write_client import Writer  # noqa: E402
 from fault_tolerance import Faults  # noqa: E402
 
+# From QEMU's log.
+LOAD_ERROR = "Failed to empty"
+FAILOVER = '"-S" qemu option will be ignored'
 COUNT_FRAMES = """table bridge six { counter frames {}; chain in {
     type filter hook prerouting priority 0; iifname "vnet*" ether type ip6 counter name frames; }; }
 """
@@ -32,10 +35,13 @@ def sends_ipv6(lab, node):
     host = lab.cluster.node(node)
 
     def virsh(_vm, *words):  # libvirt rejects a call to the agent during a checkpoint
-        def attempt():
-            result = host.run(["virsh", *words], check=False)
-            return result.returncode == 0 and result.stdout
-        return wait_until(attempt, 30.0, "the agent replies", 0.02)
+        results = []
+
+        def replies():
+            results.append(host.run(["virsh", *words], check=False))
+            return results[-1].returncode == 0
+        wait_until(replies, 30.0, "the agent replies", 0.02)
+        return results[-1].stdout
     host.run(["nft", "-f", "-"], stdin_text=COUNT_FRAMES)
     run_in_guest(virsh, VM, "ip addr add fd00:99::2/64 dev eth0; sleep 2;"
                  " ip addr del fd00:99::2/64 dev eth0")
@@ -47,6 +53,10 @@ def sends_ipv6(lab, node):
 def is_paused(host):
     reply = host.run(["virsh", "qemu-monitor-command", VM, '{"execute":"query-status"}']).stdout
     return not json.loads(reply)["return"]["running"]
+
+
+def read_log(host):
+    return host.run(["cat", f"/var/log/libvirt/qemu/{VM}.log"]).stdout
 
 
 def end_primary(lab, process, via):
@@ -83,18 +93,21 @@ def failed_load(lab, writer):
     process, host = lab.qemu(primary).identity, lab.cluster.node(secondary)
     connections = writer.connections
     overlay = "/var/lib/libvirt/qemu/domain-*/pair-active"
+    earlier = len(read_log(host))
+
+    def this_run():
+        return read_log(host)[earlier:]
     try:
         host.run(["sh", "-c", f"chattr +a {overlay}"])
-        wait_until(lambda: "pair-active" in host.run(
-            ["tail", "-n", "1", f"/var/log/libvirt/qemu/{VM}.log"]).stdout, 5.0,
-            "the secondary fails to load a checkpoint", 0.1)
+        wait_until(lambda: LOAD_ERROR in this_run(), 5.0, "a checkpoint fails to load", 0.1)
     finally:
         host.run(["sh", "-c", f"chattr -a {overlay}"])
     holds_for(lambda: is_paused(host), 0.3, "the secondary remains paused", 0.1)
     since = view.last_event(lab.cluster, secondary)
     expect(end_primary(lab, process, secondary), "the guest is restarted")
     expect(has(view.events(lab.cluster, secondary, since), "takeover_failed"),
-           "the secondary has refused to take over")
+           "the takeover has failed")
+    expect(FAILOVER not in this_run(), "QEMU has not begun a failover from that checkpoint")
     writer.reconnect(connections)
 
 
