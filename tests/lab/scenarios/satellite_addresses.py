@@ -12,9 +12,10 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab.fence_devices import wait_moved, wait_verified  # noqa: E402
+from clusterlab.fence_devices import wait_verified  # noqa: E402
 from clusterlab.partial_failures import wait_alarm  # noqa: E402
-from clusterlab.satellite_checks import PAST_TIMEOUT, harmless, keep_power  # noqa: E402
+from clusterlab.satellite_checks import (  # noqa: E402
+    PAST_TIMEOUT, harmless, keep_power, wait_absent)
 from clusterlab.scenario import run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.topology import RING_LINKS  # noqa: E402
@@ -46,7 +47,7 @@ def body(scenario):
             keep_power(cluster, PAST_TIMEOUT)
         scenario.step(f"{HOST} loses power")
         host.power_cut()
-        wait_moved(cluster, "n1", VM, HOST)
+        wait_absent(cluster, "n1", HOST)
     scenario.require_no_duplicates(witness)
 
 
