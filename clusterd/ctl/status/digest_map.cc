@@ -31,12 +31,16 @@
 #include "clusterd/model/effect.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/state.h"
+#include "clusterd/model/state_digest.h"
 #include "clusterd/model/vm/readiness.h"
+#include "clusterd/model/vm/vm_table.h"
 
 namespace clusterd::ctl {
 namespace {
 
 constexpr std::size_t kHexDigestSize = 16;
+// A smaller value is no hash: the status of a failback has the plan's generation as its digest.
+constexpr std::uint64_t kSmallestHash = std::uint64_t{1} << 32;
 
 // Returns zero unless all of `text` is a number.
 Digest parse_digest(std::string_view text, int base) {
@@ -121,7 +125,13 @@ void DigestMap::learn_state(const ClusterState& original, const ClusterState& re
 }
 
 void DigestMap::follow_state(const ClusterState& original, const ClusterState& redacted) {
-  if (original.position.index != followed_.next()) learn_earlier_positions(original, redacted);
+  if (original.position.index != followed_.next()) {
+    learn_earlier_positions(original, redacted);
+  } else if (original.position.index.value % kDigestInterval == 0) {
+    // A satellite compares one of these with that of its relay (R29).
+    learn(state_digest(original), state_digest(redacted));
+    learn(safety_digest(original), safety_digest(redacted));
+  }
   learn_position(original, redacted);
   if (vms_summary_ != summarize_vms(original)) learn_vms(original, redacted);
 }
@@ -195,9 +205,9 @@ void DigestMap::learn_needs(const std::set<Need>& original, const std::set<Need>
 }
 
 Digest DigestMap::replace(Digest digest) {
-  if (digest == Digest{}) return digest;
+  if (digest.value < kSmallestHash) return digest;
   if (const auto found = learned_.find(digest); found != learned_.end()) return found->second;
-  return numbered_.try_emplace(digest, Digest(numbered_.size() + 1)).first->second;
+  return numbered_.try_emplace(digest, Digest(kSmallestHash + numbered_.size())).first->second;
 }
 
 std::string DigestMap::replace_in(std::string_view text) {
