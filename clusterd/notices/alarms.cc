@@ -254,7 +254,7 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_mirror_degraded", warning, "MirrorDegraded", "Show the cause or the progress",
      "clusterctl mirror show {mirror}"},
     {"alarm_mirror_problem", warning, "MirrorDegraded", "Run on {node}", "clusterctl doctor"},
-    {"alarm_mirror_exposed", warning, "MirrorDegraded", "Show the filter on this node",
+    {"alarm_mirror_exposed", warning, "MirrorDegraded", "Show the filter of {mirror} on this node",
      "nft list table bridge clusterd_mirror_guests"},
     {"alarm_mirror_diverged", warning, "MirrorDegraded",
      "Only if the other copy is usable, and you need no data from this one",
