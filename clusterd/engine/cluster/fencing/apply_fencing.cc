@@ -224,17 +224,6 @@ void record_fence_time(NodeState& node, const PowerOperationResult& body) {
   }
 }
 
-// The wait for devices that have not responded counts towards the back-off (R19).
-ClusterTime next_fence_attempt(const ClusterState& state, const PowerOperation& failed,
-                               const PowerOperationResult& body, std::uint32_t attempts) {
-  const Timers& timers = state.config.cluster.timers;
-  const Duration pause = backoff(timers.fence_backoff, timers.fence_backoff_max, attempts);
-  const bool has_response = std::ranges::any_of(
-      body.statuses, [](const auto& status) { return status.second != Power::unknown; });
-  if (has_response || state.feature_level < kDeviceAccessLevel) return state.time + pause;
-  return std::max(state.time, failed.since + pause);
-}
-
 // A fence confirms a death only if a whole level reports "off", the target is outside the ring, the
 // devices are trusted, and no other node can have been powered off instead.
 void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeState& node,
@@ -289,7 +278,8 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
                                   [](const auto& status) { return status.second == Power::on; });
   loss.last_status = any_on ? Power::on : Power::unknown;  // `confirm-dead` checks this (R26)
   loss.last_failure = problem;
-  loss.next_attempt = next_fence_attempt(state, operation, body, loss.attempts);
+  loss.next_attempt =
+      state.time + backoff(timers.fence_backoff, timers.fence_backoff_max, loss.attempts);
   node.settle_until = state.time + timers.post_fence_delay;
   const bool reboots = off && confirm_by_reboot(state, node, target, body);
   record(state, EventKind::fence_failed, target.node, std::nullopt,
