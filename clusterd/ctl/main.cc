@@ -244,9 +244,9 @@ int report_parse_error(const CLI::App& app, const CLI::ParseError& error,
   std::string cause = error.what();
   // For a mistyped word, CLI11 would only report what is missing as a result.
   if (incomplete && !unknown.empty()) cause = fmt::format("Unknown argument '{}'", unknown.front());
-  ControlReply reply{
-      ReplyCode::usage,
-      {notice::ctl_usage_invalid(cause + "\nRun with --help for more information.")}};
+  ControlReply reply{ReplyCode::usage,
+                     {notice::ctl_usage_invalid(cause),
+                      notice::ctl_usage_invalid("Run with --help for more information.")}};
   // The parser skips an unknown word, so in `strat vm` it has found the command `vm`.
   if (!unknown.empty() && !unknown.front().starts_with('-')) {
     const CLI::App* parent = &app;
