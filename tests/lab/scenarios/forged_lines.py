@@ -15,9 +15,9 @@ from clusterlab.view import initialize_and_wait, status  # noqa: E402
 CONTROLS = "\u009b\u0085\u202e\u2028"
 REASON = f"one\nFORGED\rFORGED{CONTROLS}end"
 READERS = (("status",), ("status", "--verbose"), ("history",), ("audit",), ("health",),
-           ("alarm", "list"), ("doctor",), ("node", "list"), ("node", "show", "n2"),
-           ("vm", "show", "vm1"), ("explain", "vm1"), ("task", "list", "--all"),
-           ("what-if", "--lose", "n1"), ("vm", "migrate", "vm1", "n2"))
+           ("alarm", "list"), ("doctor",), ("get", "node"),
+           ("vm", "show", "vm1"), ("explain", "vm", "vm1"), ("task", "list", "--all"),
+           ("what-if", "--down", "n1"), ("vm", "migrate", "vm1", "n2"))
 
 
 def require_text(cluster, *words):
