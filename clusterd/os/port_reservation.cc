@@ -62,6 +62,7 @@ void add_exemptions(BindFilter& filter, std::uint64_t network) {
   filter.push_back(instruction(BPF_ALU64 | BPF_MOV | BPF_X, kContextRegister, BPF_REG_1, 0, 0));
   filter.push_back(instruction(BPF_JMP | BPF_CALL, 0, 0, 0, BPF_FUNC_get_netns_cookie));
   filter.push_back(
+      // NOLINTNEXTLINE(misc-redundant-expression): two of these constants are zero
       instruction(BPF_LD | BPF_DW | BPF_IMM, BPF_REG_1, 0, 0, static_cast<std::int32_t>(network)));
   filter.push_back(instruction(0, 0, 0, 0, static_cast<std::int32_t>(network >> 32)));
   filter.push_back(instruction(BPF_JMP | BPF_JEQ | BPF_X, BPF_REG_0, BPF_REG_1, 2, 0));
@@ -111,7 +112,7 @@ void add_refusal(BindFilter& filter, const ReservedPort& port) {
 // `fill` sets the arguments. The kernel rejects a call whose other bytes are not zero.
 template <class Fill>
 int call_bpf(bpf_cmd command, const Fill& fill) {
-  bpf_attr attributes;
+  bpf_attr attributes{};  // only the first member of this union
   std::memset(&attributes, 0, sizeof attributes);
   fill(attributes);
   return static_cast<int>(::syscall(SYS_bpf, command, &attributes, sizeof attributes));
