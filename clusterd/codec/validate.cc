@@ -419,6 +419,7 @@ class Validator {
   void rules(const ReportSiteTask& r) {
     name(r.plan);
     if (r.error) text(*r.error, kSiteDetailLimit);
+    text(r.final_point, kMaxFinalPointName);
   }
   void rules(const VmReplication& r) {
     text(r.error, kSiteDetailLimit);

@@ -248,7 +248,8 @@ void sanitize(ReplicationTaskEnded& event) {
   if (event.error) event.error = sanitize_line(*event.error, kSiteDetailLimit);
   sanitize(event.point);
   for (auto& [kind, file] : event.firmware) sanitize(file.path);
-  // The domain of a recovery point comes from the other site.
+  // The name and the domain of a recovery point come from the other site.
+  if (!is_name_within(event.final_point, kMaxFinalPointName)) event.final_point.clear();
   const auto is_valid = [&] {
     const ReportSiteTask report{.plan = "plan", .recovered = event.recovered};
     return !validate(Message{{}, Incarnation(1), {}, report});

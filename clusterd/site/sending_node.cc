@@ -120,9 +120,9 @@ class SendingThread {
       const std::lock_guard lock(mutex_);
       return latest_;
     };
-    GuardedSource source(
-        *this, make_vm_source({*runner_, session, [this] { return interrupted(); }, latest}, vm_,
-                              work_.sent));
+    const SourceContext context{*runner_, session, [this] { return interrupted(); }, latest,
+                                [this] { return cycle_begun_; }};
+    GuardedSource source(*this, make_vm_source(context, vm_, work_.sent));
     SenderHooks hooks;
     hooks.exchange = [&](const DataAction& action) {
       return client.exchange({work_.plan, work_.generation.value, vm_, action});
@@ -170,7 +170,7 @@ class SendingThread {
 
   // Returns the time until the next cycle.
   Duration cycle(DeltaSender& sender) {
-    const auto begun = libvirt::Clock::now();
+    cycle_begun_ = libvirt::Clock::now();
     const auto point = sender.send();
     report_.clock_difference = sender.clock_difference();
     if (point) {
@@ -185,11 +185,12 @@ class SendingThread {
     }
     report(point ? "" : point.error().message);
     if (const std::lock_guard lock(mutex_); !task_is_new_) {
-      end_task(point ? std::nullopt : std::optional(point.error().message));
+      end_task(point ? std::nullopt : std::optional(point.error().message),
+               point ? sender.point() : "");
     }
     if (point) {
       retry_pause_ = Duration(0);
-      return prepare_check(sender, begun);
+      return prepare_check(sender, cycle_begun_);
     }
     const Duration longest =
         sender.has_read() ? kLongestRereadPause : std::min(work_.period, kLongestRetryPause);
@@ -249,9 +250,11 @@ class SendingThread {
   }
 
   // Precondition: the mutex is locked.
-  void end_task(const std::optional<std::string>& error) {
-    if (task_)
-      post_(ReplicationTaskEnded{*std::exchange(task_, std::nullopt), error, std::nullopt});
+  void end_task(const std::optional<std::string>& error, const std::string& point = "") {
+    if (!task_) return;
+    ReplicationTaskEnded ended{*std::exchange(task_, std::nullopt), error, std::nullopt};
+    ended.final_point = point;
+    post_(std::move(ended));
   }
 
   const VmId vm_;
@@ -259,7 +262,8 @@ class SendingThread {
   const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   std::atomic<std::uint64_t> bytes_;
-  VmReplication report_;  // these two belong to the thread
+  VmReplication report_;  // these three belong to the thread
+  libvirt::Clock::time_point cycle_begun_;
   Duration retry_pause_{0};
 
   std::mutex mutex_;  // is locked for every change of the following members

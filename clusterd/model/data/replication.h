@@ -77,8 +77,10 @@ struct KeptVm {
   bool receives = true;    // false: deltas are refused, and the VM waits for its activation
   bool has_point = false;  // as in PlanVm; it is in a journal unless the origin is `handed_over`
   std::set<std::string> live_disks{};  // the sources of its disks when this site last lost the plan
+  std::string final_point{};           // if set, the disks that were handed over have this point
 
-  CLUSTERD_FIELDS(s.vm, s.origin, s.term, s.since, s.receives, s.has_point, s.live_disks);
+  CLUSTERD_FIELDS(s.vm, s.origin, s.term, s.since, s.receives, s.has_point, s.live_disks,
+                  s.final_point);
   friend bool operator==(const KeptVm&, const KeptVm&) = default;
 };
 
@@ -176,6 +178,8 @@ struct RecoveredVm {
   CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml, s.larger_disks, s.missing);
 };
 
+inline constexpr std::size_t kMaxFinalPointName = 32;
+
 struct ReplicationTaskEnded {
   std::uint64_t task = 0;
   std::optional<std::string> error;  // nullopt: the task has succeeded
@@ -184,8 +188,10 @@ struct ReplicationTaskEnded {
   DeviceChanges devices{};           // activate: changes for the next start, as in BackupResult
   // activate: nullopt for a storage adapter, whose points have the declared disks
   std::optional<RecoveredVm> recovered{};
+  // The name of the final point of a switchover, which the disks have now; empty for any other.
+  std::string final_point{};
 
-  CLUSTERD_FIELDS(s.task, s.error, s.point, s.firmware, s.devices, s.recovered);
+  CLUSTERD_FIELDS(s.task, s.error, s.point, s.firmware, s.devices, s.recovered, s.final_point);
 };
 
 inline constexpr std::size_t kMaxReportedInstants = 32;

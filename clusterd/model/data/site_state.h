@@ -88,6 +88,17 @@ struct EndedSiteOperation {
   friend bool operator==(const EndedSiteOperation&, const EndedSiteOperation&) = default;
 };
 
+// The point that a switchover has left on the disks of both sites. The reversed replication
+// continues from it, without a comparison.
+struct FinalPoint {
+  std::string name;
+  Generation run;  // with `disks`, what the VM had when this site sent or activated the point
+  Digest disks;    // of their sources
+
+  CLUSTERD_FIELDS(s.name, s.run, s.disks);
+  friend bool operator==(const FinalPoint&, const FinalPoint&) = default;
+};
+
 struct PlanMember : PlanVm {
   ReplicaOrigin origin = ReplicaOrigin::created;  // with `term` and `since`, as in KeptVm
   PlanGeneration term{};
@@ -103,10 +114,11 @@ struct PlanMember : PlanVm {
   // Whether the guest has answered since its disks became live, and when that operation began.
   GuestRecovery guest{};
   ClusterTime moved_at{};
+  std::optional<FinalPoint> final_point{};
 
   CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since, s.live_disks, s.disks_changed,
-                  s.empty_since, s.protected_in, s.guest, s.moved_at);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 11; }
+                  s.empty_since, s.protected_in, s.guest, s.moved_at, s.final_point);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 9 : 12; }
   friend bool operator==(const PlanMember&, const PlanMember&) = default;
 };
 
@@ -233,9 +245,11 @@ struct ReportSiteTask {
   FirmwareFiles firmware{};
   DeviceChanges devices{};
   std::optional<RecoveredVm> recovered{};
+  std::string final_point{};
 
   CLUSTERD_FIELDS(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware, s.devices,
-                  s.recovered);
+                  s.recovered, s.final_point);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 11; }
 };
 
 // Log entry: the coordinator has found that a plan can take its next step. Every member derives

@@ -46,4 +46,14 @@ const DiskChanges* changes_until_stop(const ChangeRecord& record, const std::str
   return found != record.end() && found->second.file == version ? &found->second : nullptr;
 }
 
+const DiskChanges* changes_until_switchover(const ChangeRecord& record, const std::string& target,
+                                            const DiskStamp& now) {
+  const auto found = record.find(target);
+  if (found == record.end()) return nullptr;
+  const std::optional<DiskStamp>& stamp = found->second.stamp;
+  if (!stamp || stamp->digest != now.digest) return nullptr;
+  const std::int64_t earliest = now.taken - kDiskStampValidity.count();
+  return earliest <= stamp->taken && stamp->taken <= now.taken ? &found->second : nullptr;
+}
+
 }  // namespace clusterd

@@ -9,7 +9,9 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
+#include "clusterd/base/time.h"
 
 namespace clusterd {
 
@@ -23,6 +25,17 @@ struct FileVersion {
   CLUSTERD_FIELDS(s.inode, s.size, s.modified, s.status_changed);
   friend bool operator==(const FileVersion&, const FileVersion&) = default;
 };
+
+// What one daemon has seen of a disk that has no FileVersion, such as a device or an RBD image.
+// It does not show the writes of other hosts, and so counts only for kDiskStampValidity.
+struct DiskStamp {
+  Digest digest;  // of the daemon's process, the disk's location and this host's writes to it
+  std::int64_t taken = 0;  // milliseconds on the monotonic clock of that host
+
+  CLUSTERD_FIELDS(s.digest, s.taken);
+  friend bool operator==(const DiskStamp&, const DiskStamp&) = default;
+};
+inline constexpr Duration kDiskStampValidity{30'000};
 
 // Blocks of change_block_size() bytes, from `begin` to before `end`.
 struct BlockRange {
@@ -38,8 +51,10 @@ struct DiskChanges {
   std::uint64_t size = 0;  // bytes that the guest sees
   ChangedBlocks bitmaps{};
   std::optional<FileVersion> file{};  // after a stop; a migration has none
+  std::optional<DiskStamp> stamp{};   // in place of `file`, only after the stop of a switchover
 
-  CLUSTERD_FIELDS(s.size, s.bitmaps, s.file);
+  CLUSTERD_FIELDS(s.size, s.bitmaps, s.file, s.stamp);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 3 : 4; }
   friend bool operator==(const DiskChanges&, const DiskChanges&) = default;
 };
 using ChangeRecord = std::map<std::string, DiskChanges>;  // by target
@@ -61,5 +76,11 @@ void coarsen(ChangeRecord& record, std::size_t limit);
 [[nodiscard]] const DiskChanges* changes_until_stop(const ChangeRecord& record,
                                                     const std::string& target,
                                                     const FileVersion& version);
+
+// Returns the changes of the disk `target` if the stop of a switchover has left the same stamp as
+// `now`, at most kDiskStampValidity earlier (V6). Otherwise returns null.
+[[nodiscard]] const DiskChanges* changes_until_switchover(const ChangeRecord& record,
+                                                          const std::string& target,
+                                                          const DiskStamp& now);
 
 }  // namespace clusterd

@@ -224,10 +224,12 @@ struct DispatchStart {
   std::string replicated_disk{};  // ReplicableRun::disk; empty for an ordinary run
   // The disk copies of former secondaries are removed first, so that none can replace a disk (F4).
   bool removes_copies = false;
+  // If set, both sites have this point on their disks, and replication continues from it.
+  std::string final_point{};
 
   CLUSTERD_FIELDS(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes,
                   s.instant, s.changed_blocks, s.reports_panics, s.replicated_disk,
-                  s.removes_copies);
+                  s.removes_copies, s.final_point);
 };
 
 // Why the diagnostics of a guest are saved. Its node stores this with them.
@@ -265,9 +267,10 @@ struct DispatchStop {
   std::optional<DiagnosticsRequest> diagnostics{};  // if set, they are saved before the stop
   bool records_changes = false;                     // the result should have a change record
   bool kill = false;  // QEMU hangs, so it receives SIGKILL without a request to terminate
+  bool for_switchover = false;  // the change record may have DiskStamps
 
   CLUSTERD_FIELDS(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics,
-                  s.records_changes, s.kill);
+                  s.records_changes, s.kill, s.for_switchover);
 };
 
 // Makes the stop `op` destroy the guest now, instead of waiting for the rest of its shutdown

@@ -161,8 +161,10 @@ Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job, ReplicaWrit
   if (!firmware) return firmware.error().in("cannot install the firmware state");
   const auto devices = adapt_devices(job, record.base.layout, writer.disks(), xml);
   if (!devices) return devices.error();
-  return ReplicationTaskEnded{task.task,        std::nullopt,    record.base.time,
-                              firmware.value(), devices.value(), vm};
+  ReplicationTaskEnded ended{task.task,        std::nullopt,    record.base.time,
+                             firmware.value(), devices.value(), vm};
+  if (task.planned && record.base.is_final) ended.final_point = record.base.name;
+  return ended;
 }
 
 }  // namespace clusterd::site

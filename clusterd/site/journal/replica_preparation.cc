@@ -120,6 +120,8 @@ Status adopt_live_disks(const ReplicaJob& job, ReplicaRecord& next) {
     }
   }
   if (!is_point) return ok_status();
+  // The other site has a bitmap of that name if its VM has started from the same point.
+  if (!job.vm.final_point.empty()) next.base.name = job.vm.final_point;
   next.base.time = job.vm.since;
   next.files = {.domain = xml, .is_local = true};
   return ok_status();

@@ -67,7 +67,8 @@ class DeltaSender {
   [[nodiscard]] std::optional<InstantSchedule::Time> instant_cycle_time() const {
     return instants_.cycle_time(std::chrono::steady_clock::now());
   }
-  // These six may be called after send() has succeeded.
+  // These seven may be called after send() has succeeded.
+  [[nodiscard]] const std::string& point() const { return replica_->base; }
   [[nodiscard]] const std::set<ClusterTime>& instants() const { return replica_->instants; }
   [[nodiscard]] const PointDisks& disks() const { return disks_; }
   [[nodiscard]] const std::set<DiskId>& enlarged() const { return replica_->enlarged; }

@@ -17,6 +17,7 @@
 #include "clusterd/site/delta/replicator_result.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/capture.h"
+#include "resource-agents/block/capture/stopped_changes.h"
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/disk_image.h"
@@ -351,7 +352,12 @@ class StoppedSource final : public DomainSource {
       state.stamp += file_stamp(image.path, false);
       if (state.stamp.ends_with(kNoStamp)) state.stamp_covers_disks = false;
     }
-    if (state.stamp + block::digest_backing_files(backing_files_) == state_.stamp) return state_;
+    const StampedChanges before = std::exchange(stamped_, find_stamped_changes(state.stamp));
+    if (state.stamp + block::digest_backing_files(backing_files_) == state_.stamp &&
+        stamped_ == before) {
+      return state_;
+    }
+    state_.stamp.clear();
     const auto stamps = libvirt::stamp_images(context_.session.connection(), xml_);
     state.images = stamps.digest;
     for (const block::DiskImage& image : images_) {
@@ -362,11 +368,13 @@ class StoppedSource final : public DomainSource {
     std::vector<std::string> backing_files;
     const Status ran = run_job([&](JobContext& job) {
       for (const block::DiskImage& image : images_) {
-        const auto node = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix,
-                                                       sent_.changed_blocks);
-        if (!node) return void(inspected = node.error());
-        add_disk(state, disks_.at(image.target), node.value());
-        const std::vector<std::string>& files = node.value().backing_files;
+        auto found = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix,
+                                                  sent_.changed_blocks);
+        if (!found) return void(inspected = found.error());
+        block::BlockNode node = std::move(found).value();
+        if (stamped_.contains(image.target)) block::add_bitmaps(node, *stamped_.at(image.target));
+        add_disk(state, disks_.at(image.target), node);
+        const std::vector<std::string>& files = node.backing_files;
         backing_files.insert(backing_files.end(), files.begin(), files.end());
       }
     });
@@ -381,6 +389,25 @@ class StoppedSource final : public DomainSource {
   }
 
  private:
+  using StampedChanges = std::map<std::string, const DiskChanges*>;  // in `sent_`, by target
+
+  // Returns the changes that the stop of a switchover has recorded, and that still count. Extends
+  // `stamp`, so that a write to such a disk during a read makes that read fail.
+  StampedChanges find_stamped_changes(std::string& stamp) const {
+    StampedChanges found;
+    for (const block::DiskImage& image : images_) {
+      const auto recorded = sent_.changed_blocks.find(image.target);
+      if (recorded == sent_.changed_blocks.end() || !recorded->second.stamp) continue;
+      const auto now = block::stamp_disk(image, context_.cycle_begun());
+      if (!now) continue;
+      stamp += fmt::format("{};", now->digest.value);
+      const DiskChanges* changes =
+          changes_until_switchover(sent_.changed_blocks, image.target, *now);
+      if (changes != nullptr) found[image.target] = changes;
+    }
+    return found;
+  }
+
   Status find_images() {
     const auto xml = domain::apply_changes(sent_.vm.xml, sent_.vm.changes);
     auto disks = xml ? replicated_disks(sent_.vm.disks, xml.value()) : xml.error();
@@ -408,7 +435,11 @@ class StoppedSource final : public DomainSource {
       if (!disk.bitmap.empty()) {
         bases[disk.bitmap] = disk_bitmap_name(kReplicationBitmapPrefix, disk.bitmap, image.target);
       }
-      const Status added = served.add(job, image, bases, sent_.changed_blocks);
+      const auto top = !bases.empty() && stamped_.contains(image.target)
+                           ? block::with_bitmaps(job, image, *stamped_.at(image.target))
+                           : Result<block::DiskImage>(image);
+      if (!top) return top.error();
+      const Status added = served.add(job, top.value(), bases, sent_.changed_blocks);
       if (!added) return added.error();
     }
     auto disks = served.connect(source_connections(order.pack));
@@ -421,6 +452,7 @@ class StoppedSource final : public DomainSource {
 
   std::vector<block::DiskImage> images_;    // in the order of their targets
   std::vector<std::string> backing_files_;  // of all images
+  StampedChanges stamped_;
   SourceState state_;
 };
 

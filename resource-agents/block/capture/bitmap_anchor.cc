@@ -164,11 +164,7 @@ Result<BlockNode> inspect_tracked_image(const JobContext& context, DiskImage ima
     }
   }
   require_anchors(node);
-  if (const DiskChanges* changes = proven_changes(record, image)) {
-    for (const auto& [name, ranges] : changes->bitmaps) {
-      node.bitmaps.push_back({name, changes->size == node.size});
-    }
-  }
+  if (const DiskChanges* changes = proven_changes(record, image)) add_bitmaps(node, *changes);
   return node;
 }
 

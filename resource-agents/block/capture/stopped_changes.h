@@ -1,4 +1,4 @@
-// Uses the change record of a stopped VM, as long as its raw files prove that they are unchanged.
+// Uses the change record of a stopped VM, as long as nothing shows that its disks have changed.
 // Every call can block on the storage.
 #pragma once
 
@@ -14,6 +14,14 @@ namespace clusterd::block {
 
 // Like changes_until_stop(), for the current version of the image.
 [[nodiscard]] const DiskChanges* proven_changes(const ChangeRecord& record, const DiskImage& image);
+
+// Returns the stamp of a disk, with the time `taken`. Returns nullopt if its file or device cannot
+// be examined.
+[[nodiscard]] std::optional<DiskStamp> stamp_disk(const DiskImage& image,
+                                                  libvirt::Clock::time_point taken);
+
+// Lists the bitmaps of `changes` in `node`. They are usable unless the disk has another size.
+void add_bitmaps(BlockNode& node, const DiskChanges& changes);
 
 // Returns an empty overlay on `image` that has the bitmaps of `changes`. Its file is in the job's
 // directory. Fails if that cannot be written.

@@ -119,22 +119,28 @@ void BitmapCarrier::on_event_connection(bool up) {
 // A forced stop does not wait at all.
 VmOperationEnded BitmapCarrier::around(const DispatchStop& request, const Perform& perform) {
   const bool wanted = request.records_changes && request.shutdown_timeout > Duration(0);
-  return wanted ? hand_over(request.vm, true, perform) : perform();
+  const QemuEnd end = request.for_switchover ? QemuEnd::switchover : QemuEnd::stop;
+  return wanted ? hand_over(request.vm, end, perform) : perform();
 }
 
 VmOperationEnded BitmapCarrier::around(const DispatchMigration& request, const Perform& perform) {
-  return request.records_changes ? hand_over(request.vm, false, perform) : perform();
+  return request.records_changes ? hand_over(request.vm, QemuEnd::migration, perform) : perform();
 }
 
 // The guest is not held back. Its firmware runs for longer than track() takes.
 VmOperationEnded BitmapCarrier::around(const DispatchStart& request, const Perform& perform) {
-  if (request.changed_blocks.empty() || request.instant) return perform();
-  const auto steps = [request](JobRunner& runner, libvirt::Session& session,
-                               Rendezvous& rendezvous) -> Status {
+  const bool has_point = !request.final_point.empty();
+  if ((request.changed_blocks.empty() && !has_point) || request.instant) return perform();
+  const auto steps = [request, has_point](JobRunner& runner, libvirt::Session& session,
+                                          Rendezvous& rendezvous) -> Status {
     IncomingChanges changes(session, request.vm, request.changed_blocks);
-    const auto xml = domain::apply_changes(request.xml, request.changes);
-    const Status checked = xml ? changes.check_files(xml.value()) : xml.error();
-    if (!checked || !rendezvous.await_operation(runner)) return checked;
+    if (!has_point) {
+      const auto xml = domain::apply_changes(request.xml, request.changes);
+      const Status checked = xml ? changes.check_files(xml.value()) : xml.error();
+      if (!checked) return checked;
+    }
+    if (!rendezvous.await_operation(runner)) return ok_status();
+    if (has_point) changes.start_from(request.final_point, libvirt::Clock::now() + kLongestWait);
     const Status tracked = changes.track();
     return tracked ? changes.complete() : tracked;
   };
@@ -152,9 +158,9 @@ VmOperationEnded BitmapCarrier::around(const FinishMigration& request, const Per
   return run_beside(request.vm, steps, perform);
 }
 
-VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& perform) {
-  const auto steps = [vm, stops](JobRunner& runner, libvirt::Session& session,
-                                 Rendezvous& rendezvous) -> Status {
+VmOperationEnded BitmapCarrier::hand_over(VmId vm, QemuEnd end, const Perform& perform) {
+  const auto steps = [vm, end](JobRunner& runner, libvirt::Session& session,
+                               Rendezvous& rendezvous) -> Status {
     OutgoingChanges changes(session, vm);
     const auto needed = changes.inspect();
     if (!needed || !needed.value()) return needed ? ok_status() : needed.error();
@@ -162,7 +168,7 @@ VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& pe
     const auto record = [&](const JobContext& job) -> Status {
       const Status begun = changes.begin(job);
       if (!begun || !rendezvous.await_operation(runner)) return begun;
-      auto collected = changes.collect(stops);
+      auto collected = changes.collect(end);
       if (!collected) return collected.error();
       rendezvous.finish(std::move(collected).value());
       return ok_status();

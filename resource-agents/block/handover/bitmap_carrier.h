@@ -7,6 +7,7 @@
 #include <memory>
 #include <mutex>
 
+#include "resource-agents/block/handover/handover.h"
 #include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/libvirt/operations/change_carrier.h"
 
@@ -36,7 +37,7 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
   enum class Writes { unproven, all_mirrored, may_be_missing };
   using Steps = std::function<Status(JobRunner&, libvirt::Session&, Rendezvous&)>;
 
-  [[nodiscard]] VmOperationEnded hand_over(VmId vm, bool stops, const Perform& perform);
+  [[nodiscard]] VmOperationEnded hand_over(VmId vm, QemuEnd end, const Perform& perform);
   [[nodiscard]] VmOperationEnded run_beside(VmId vm, const Steps& steps, const Perform& perform);
 
   std::weak_ptr<JobRunner> runner_;

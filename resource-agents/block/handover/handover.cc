@@ -185,16 +185,22 @@ Status OutgoingChanges::start_mirror(const JobContext& job, Disk& disk) {
                       {"buf-size", chunk}});
 }
 
-Result<ChangeRecord> OutgoingChanges::collect(bool stopped) {
+Result<ChangeRecord> OutgoingChanges::collect(QemuEnd end) {
   ChangeRecord record;
   for (const auto& [target, disk] : disks_) {
     auto bitmaps = read_bitmap_image(disk.image.get(), disk.node.size);
     if (!bitmaps) return bitmaps.error();
     DiskChanges changes{disk.node.size, std::move(bitmaps).value()};
     std::erase_if(changes.bitmaps, [](const auto& one) { return !is_transferable(one.first); });
-    if (stopped) {
-      changes.file = version_of_disk(session_, xml_, target);
-      if (!changes.file) continue;
+    if (end != QemuEnd::migration) {
+      const auto image = find_disk_image(session_, xml_, target);
+      if (image) changes.file = file_version(image.value());
+      if (image && !changes.file && end == QemuEnd::switchover) {
+        changes.stamp = stamp_disk(image.value(), libvirt::Clock::now());
+      }
+      if (!changes.file && !changes.stamp) continue;
+    }
+    if (changes.file) {
       struct stat image {};
       if (::fstat(disk.image.get(), &image) != 0) return system_error("cannot examine", errno);
       if (changes.file->modified > image.st_mtim.tv_sec * 1'000'000'000LL + image.st_mtim.tv_nsec) {
@@ -218,6 +224,23 @@ Status IncomingChanges::check_files(const std::string& xml) {
   return record_.empty() ? Error{"the disks have changed since the stop"} : ok_status();
 }
 
+void IncomingChanges::start_from(std::string point, libvirt::Clock::time_point deadline) {
+  point_ = std::move(point);
+  deadline_ = deadline;
+}
+
+ChangeRecord IncomingChanges::record_of_point() const {
+  ChangeRecord record;
+  for (const WritableDisk& disk : writable_disks(live_.xml)) {
+    const auto node = live_.nodes.find(disk.target);
+    if (disk.shared || disk.passthrough || disk.transient || node == live_.nodes.end()) continue;
+    DiskChanges& changes = record[disk.target];
+    changes.size = node->second.size;
+    changes.bitmaps.try_emplace(disk_bitmap_name(kReplicationBitmapPrefix, point_, disk.target));
+  }
+  return record;
+}
+
 Status IncomingChanges::track() {
   const CaptureGroup::Turn turn(CaptureGroup::of(vm_));
   if (!turn.status()) return turn.status();
@@ -227,6 +250,7 @@ Status IncomingChanges::track() {
   auto live = domain_ ? inspect_disks(session_, domain_.get()) : Error{"the VM is not active"};
   if (!live) return live.error();
   live_ = std::move(live).value();
+  if (!point_.empty()) record_ = record_of_point();
   json actions = json::array();
   for (const auto& [target, changes] : record_) {
     const auto node = live_.nodes.find(target);
@@ -252,8 +276,10 @@ Status IncomingChanges::track() {
     const bool unwritten = std::any_of(devices.value().begin(), devices.value().end(),
                                        [&](const json& one) { return is_unwritten(one, node); });
     // virtio-blk does not count discards, so a migrated guest must not have been resumed yet.
-    const bool is_proven =
-        changes.file ? has_same_file(target, *changes.file) : !is_guest_running(domain_.get());
+    // One that has just started must not have had the time to boot.
+    const bool is_proven = !point_.empty() ? libvirt::Clock::now() < deadline_
+                           : changes.file  ? has_same_file(target, *changes.file)
+                                           : !is_guest_running(domain_.get());
     if (!unwritten || !is_proven) changes.bitmaps.clear();
   }
   return ok_status();

@@ -2,6 +2,7 @@
 // the next one continues them (D5). Every call can block on QEMU or on the storage.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <string>
 
@@ -11,6 +12,9 @@
 #include "resource-agents/block/capture/capture.h"
 
 namespace clusterd::block {
+
+// Why a QEMU process ends.
+enum class QemuEnd : std::uint8_t { migration, stop, switchover };
 
 // libvirt kills QEMU at the end of a stop or a migration, before its bitmaps could be queried. A
 // mirror job therefore repeats the guest's writes on a qcow2 image in memory, which discards their
@@ -25,9 +29,10 @@ class OutgoingChanges {
   // block job. Cancel the job when its operation ends: no further mirror is requested then.
   [[nodiscard]] Status begin(const JobContext& job);
   // Returns the record. After a stop, it has only the disks that can prove later that nothing has
-  // written to them. Fails unless QEMU has closed the images.
+  // written to them. For a switchover, a DiskStamp suffices. Fails unless QEMU has closed the
+  // images.
   // Precondition: begin() has succeeded, and QEMU has exited before any call of end_capture().
-  [[nodiscard]] Result<ChangeRecord> collect(bool stopped);
+  [[nodiscard]] Result<ChangeRecord> collect(QemuEnd end);
 
  private:
   struct Disk {
@@ -55,17 +60,23 @@ class IncomingChanges {
   // Only for a start, and before libvirt changes the owner of the files: drops the disks of the
   // domain `xml` that have changed since the stop.
   [[nodiscard]] Status check_files(const std::string& xml);
+  // In place of a record: the guest has just started on disks that have the replication's `point`.
+  // They get its bitmap if track() ends before `deadline`.
+  void start_from(std::string point, libvirt::Clock::time_point deadline);
   // Begins to record the guest's writes, and drops the disks that QEMU has already written to.
   [[nodiscard]] Status track();
   // Creates the record's bitmaps, including the writes since track().
   [[nodiscard]] Status complete();
 
  private:
+  [[nodiscard]] ChangeRecord record_of_point() const;
   [[nodiscard]] Status complete_disk(const BlockNode& node, const DiskChanges& changes);
 
   libvirt::Session& session_;
   const VmId vm_;
   ChangeRecord record_;
+  std::string point_;  // these two are those of start_from()
+  libvirt::Clock::time_point deadline_;
   libvirt::Domain domain_;
   LiveDisks live_;
 };

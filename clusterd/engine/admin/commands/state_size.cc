@@ -277,6 +277,9 @@ std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& d
   std::size_t size = nodes * (kRunFailureDetail + 32 * (kMaxRunFailures + 1));
   size += config.vms.size() * (kGuestAllowance + 2 * kRecoveryAllowance + readiness);
   size += declared.probes * sizeof(Digest) + declared.networks * (sizeof(Digest) + 2 * node_set);
+  for (const auto& [name, plan] : config.recovery_plans) {
+    size += plan.vms.size() * (kMaxFinalPointName + 24);  // FinalPoint
+  }
   // NfsState, and the server of two disks of each VM.
   constexpr std::size_t kNfsAllowance = 2 * kMaxNfsText + 96;
   size += (nodes * kMaxNfsMounts + kMaxNfsReleases + kMaxNfsReplies) * kNfsAllowance;

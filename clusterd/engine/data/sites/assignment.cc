@@ -11,6 +11,7 @@
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -127,6 +128,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
         write(inputs, member.origin);
         write(inputs, member.since);
         write(inputs, member.has_point);
+        write(inputs, handed_over_point(state, id));
       } else {
         // A VM is sent only while the other site lists it, so that its removal can be confirmed.
         if (!sends || member.disks != DiskRole::live) continue;
@@ -163,9 +165,14 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
         request.kept[assigned.plan] = kept_plan(state, declaration, plan.generation);
       }
       const PlanMember& member = plan.vms.at(id);
-      request.kept.at(assigned.plan).vms[id] = {
-          replicated_vm(state, id), member.origin,    member.term,      member.since,
-          !plan.is_owner(),         member.has_point, member.live_disks};
+      request.kept.at(assigned.plan).vms[id] = {replicated_vm(state, id),
+                                                member.origin,
+                                                member.term,
+                                                member.since,
+                                                !plan.is_owner(),
+                                                member.has_point,
+                                                member.live_disks,
+                                                handed_over_point(state, id)};
       continue;
     }
     if (!request.sent.contains(assigned.plan)) {

@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
@@ -71,11 +72,13 @@ void hand_over(ClusterState& state, const std::string& name, PlanState& plan) {
   for (auto& [id, member] : plan.vms) {
     if (is_replica(member.disks)) restart_replica(state, plan, member);
     if (member.disks != DiskRole::live) continue;
+    const std::optional<FinalPoint> sent = member.final_point;
     member = {{DiskRole::handed_over, true},
               ReplicaOrigin::handed_over,
               plan.generation,
               plan.operation->phase_since,
               live_disks_of(state, id)};
+    member.final_point = sent;
   }
   plan.operation->sent.clear();
   plan.operation->errors.clear();
@@ -416,12 +419,14 @@ void end_site_task(ApplyContext& entry, const ReportSiteTask& body) {
   plan.operation->errors.erase(body.vm);
   if (body.kind == ReplicationTaskKind::final_delta) {
     plan.operation->sent[body.vm] = body.run;
+    note_final_point(state, body.vm, body.final_point);
     return;
   }
   make_live(state, plan, body.vm);
   record_restored_devices(state, body.vm, entry.sender, body.devices);
   if (body.recovered) record_recovered_disks(state, body.vm, *body.recovered, plan.home);
   note_replaced_disks(state, body.vm);
+  note_final_point(state, body.vm, body.final_point);
   VmState& vm = state.vms.at(body.vm);
   // A point without firmware files, such as that of a handover, leaves this site's own in place.
   if (!body.firmware.empty()) replace_firmware(state, vm, entry.sender, body.firmware);

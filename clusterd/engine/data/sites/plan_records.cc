@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/kernel/guest_recovery.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
@@ -141,7 +142,7 @@ void make_live(ClusterState& state, PlanState& plan, const VmId& id) {
   vm.guest_off = false;
   vm.restart_requested = false;
   vm.failures = FailureRecord{};
-  vm.disks.changed_blocks.clear();  // it lacks the writes of the receiving node (V6)
+  forget_changes(state, id);  // they lack the writes of the receiving node (V6)
   await_arrived_guest(state, plan, id);
 }
 

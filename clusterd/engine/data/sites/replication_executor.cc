@@ -52,6 +52,7 @@ void ReplicationExecutor::on(StepContext& context, const ReplicationTaskEnded& e
     task.report.firmware = event.firmware;
     task.report.devices = event.devices;
     task.report.recovered = event.recovered;
+    task.report.final_point = event.final_point;
     task.unreported = true;
     task.retry_at = context.now() + kSiteTaskRetry;
   }

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/run_failures.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
@@ -82,7 +83,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
   observed.at = state.time;
   // The record lacks the writes of a guest that has run again. A migration's copy waits for it.
   const bool is_copy = vm.operation && migrates_to(*vm.operation, host);
-  if (observed.state != DomainState::absent && !is_copy) vm.disks.changed_blocks.clear();
+  if (observed.state != DomainState::absent && !is_copy) forget_changes(state, id);
   ObservedState& current = vm.holders[host];
   observed.had_agent = current.had_agent || observed.agent;
   const bool health_changed = current.health != observed.health;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/device_tracker.h"
@@ -266,6 +267,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
       stop.shutdown_timeout = effective_shutdown_timeout(state, vm, operation.cause);
       if (conditional) stop.diagnostics = health_.diagnostics(state, id);
       stop.records_changes = !conditional && tracks_changes(state, id);
+      stop.for_switchover = stops_for_switchover(state, id);
       local.awaits_guest = true;
     }
     stop.kill = health_.hangs().has_timed_out(id);
@@ -297,6 +299,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   start.firmware = vm.firmware.files;
   start.changes = vm.definition.changes;
   start.changed_blocks = vm.disks.changed_blocks;
+  start.final_point = starting_point(state, id);
   const VmRestore* restore = find_restore(state, id);
   start.instant = restore != nullptr && restore->boot == operation.id;
   start.reports_panics = reports_panics(state, vm);

@@ -7,6 +7,7 @@
 #include <tuple>
 #include <vector>
 
+#include "clusterd/engine/kernel/final_points.h"
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
@@ -222,7 +223,7 @@ void vouch_for_copy(ApplyContext& entry, const std::string& name, NodeId id) {
   ClusterState& state = entry.state;
   Mirror& mirror = state.mirrors.at(name);
   mirror.copies.at(id).is_unproven = false;
-  if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
+  if (vm_of(state, mirror) != nullptr) forget_changes(state, *mirror.vm);
   entry.note =
       notice::mirror_copy_accepted(name, node_name(state, id), std::optional<ClusterTime>());
   demand_durable(state);
@@ -262,7 +263,7 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   const std::optional<Notice> irreplaceable = restart_replica_on(state, name);
   if (irreplaceable && (copy.stale_since || copy.is_isolated())) return irreplaceable;
   // Incremental backups must not continue from data that this copy may lack.
-  if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
+  if (vm_of(state, mirror) != nullptr) forget_changes(state, *mirror.vm);
   entry.note = notice::mirror_copy_accepted(name, node, copy.stale_since);
   // A copy that was stale already has nothing that the accepted one lacks.
   const bool may_be_newer = is_current(mirror, peer) || mirror.phase == MirrorPhase::undecided;
