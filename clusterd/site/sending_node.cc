@@ -120,8 +120,12 @@ class SendingThread {
       const std::lock_guard lock(mutex_);
       return latest_;
     };
+    const auto reading_since = [this] {
+      if (!reading_since_) reading_since_ = libvirt::Clock::now();
+      return *reading_since_;
+    };
     const SourceContext context{*runner_, session, [this] { return interrupted(); }, latest,
-                                [this] { return cycle_begun_; }};
+                                reading_since};
     GuardedSource source(*this, make_vm_source(context, vm_, work_.sent));
     SenderHooks hooks;
     hooks.exchange = [&](const DataAction& action) {
@@ -170,7 +174,8 @@ class SendingThread {
 
   // Returns the time until the next cycle.
   Duration cycle(DeltaSender& sender) {
-    cycle_begun_ = libvirt::Clock::now();
+    const auto begun = libvirt::Clock::now();
+    reading_since_.reset();
     const auto point = sender.send();
     report_.clock_difference = sender.clock_difference();
     if (point) {
@@ -190,7 +195,7 @@ class SendingThread {
     }
     if (point) {
       retry_pause_ = Duration(0);
-      return prepare_check(sender, cycle_begun_);
+      return prepare_check(sender, begun);
     }
     const Duration longest =
         sender.has_read() ? kLongestRereadPause : std::min(work_.period, kLongestRetryPause);
@@ -263,7 +268,7 @@ class SendingThread {
   const std::function<void(ReplicationEvent)> post_;
   std::atomic<std::uint64_t> bytes_;
   VmReplication report_;  // these three belong to the thread
-  libvirt::Clock::time_point cycle_begun_;
+  std::optional<libvirt::Clock::time_point> reading_since_;
   Duration retry_pause_{0};
 
   std::mutex mutex_;  // is locked for every change of the following members

@@ -398,7 +398,7 @@ class StoppedSource final : public DomainSource {
     for (const block::DiskImage& image : images_) {
       const auto recorded = sent_.changed_blocks.find(image.target);
       if (recorded == sent_.changed_blocks.end() || !recorded->second.stamp) continue;
-      const auto now = block::stamp_disk(image, context_.cycle_begun());
+      const auto now = block::stamp_disk(image, context_.reading_since());
       if (!now) continue;
       stamp += fmt::format("{};", now->digest.value);
       const DiskChanges* changes =

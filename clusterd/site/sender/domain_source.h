@@ -14,8 +14,9 @@ struct SourceContext {
   block::JobRunner::Cancelled cancelled;
   // Returns the latest description of the VM, whose declaration can change while it is read.
   std::function<SentVm()> latest{};
-  // Returns when the current cycle began. A DiskStamp that was valid then counts until its end.
-  std::function<libvirt::Clock::time_point()> cycle_begun = libvirt::Clock::now;
+  // Returns the time of its first call in the current cycle. A DiskStamp that was valid then counts
+  // until the end of that cycle.
+  std::function<libvirt::Clock::time_point()> reading_since = libvirt::Clock::now;
 };
 
 // The objects to which `context` refers must outlive the source.
