@@ -50,10 +50,15 @@ osd crush chooseleaf type = 0
 mon allow pool size one = true
 auth allow insecure global id reclaim = false
 """
+CEPH_ON_DISK = """[osd]
+osd objectstore = bluestore
+bluestore block size = {size}
+osd memory target = 1073741824
+"""
 
 
-def _disk(source):
-    return disk_element(source, kind="network")
+def _disk(source, target="vda"):
+    return disk_element(source, target, kind="network")
 
 
 def declared_luns(cluster, files):
@@ -72,9 +77,10 @@ def wait_client_known(cluster, via, vm):
 
 
 class Ceph:
-    """A Ceph cluster of one monitor and one OSD, which keeps its data in memory."""
+    """A Ceph cluster of one monitor and one OSD, which keeps its data in memory, or else in a
+    file of `mebibytes`."""
 
-    def __init__(self, cluster, address=ADDRESS):
+    def __init__(self, cluster, address=ADDRESS, mebibytes=0):
         self._cluster = cluster
         self._address = address
         self._switch = network.enter(cluster.topology.switch_namespace)
@@ -83,7 +89,8 @@ class Ceph:
         self._keys = {}
         fsid = uuid.uuid4()
         write_file(self._conf,
-                   CEPH_CONF.format(fsid=fsid, address=address, directory=self._directory))
+                   CEPH_CONF.format(fsid=fsid, address=address, directory=self._directory)
+                   + (CEPH_ON_DISK.format(size=mebibytes << 20) if mebibytes else ""))
         self._start_monitor(fsid)
         self._start_osd()
         self.command("osd", "pool", "create", POOL, "8")
@@ -112,13 +119,13 @@ class Ceph:
     def key(self, user):
         return self._keys[user]
 
-    def add_image(self, name, user):
+    def add_image(self, name, user, mebibytes=IMAGE_MIB, target="vda"):
         """Creates an image. Returns a <disk> element with which `user` opens it."""
-        self._run("rbd", "create", "--size", f"{IMAGE_MIB}M", name)
+        self._run("rbd", "create", "--size", f"{mebibytes}M", name)
         return _disk(f"""<source protocol='rbd' name='{POOL}/{name}'>
         <host name='{self._address}'/>
         <auth username='{user}'><secret type='ceph' uuid='{self._secret(user)}'/></auth>
-      </source>""")
+      </source>""", target)
 
     def storage(self, user):
         """Returns the value of the pool in the section `storage`."""
