@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -79,10 +80,14 @@ void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterT
   // A node that leaves only during the final barrier has outlived the devices' timeout.
   // Without a loss during this fence, the time at which it left is unknown.
   if (!node.loss || node.loss->at < fence.id.index || node.loss->since > off_at + wait) return;
+  // The node may merely have been isolated in that time. If it has anything to lose, the devices
+  // stay untrusted. They no longer count as controlling another host, so they may power it on.
+  const bool is_proof_needed =
+      holds_vms(state, fence.target) && drill_fence_of(state, node, fence.target.boot) == nullptr;
   for (auto& [device, known] : node.device_status) {
     if (!known.cuts_late || std::ranges::count(level, device) == 0) continue;
-    known.power = Power::on;
-    known.history = DeviceHistory::none;
+    known.power = is_proof_needed ? Power::unknown : Power::on;
+    known.history = is_proof_needed ? DeviceHistory::untrusted : DeviceHistory::none;
   }
 }
 

@@ -32,7 +32,8 @@ namespace clusterd {
 void await_cut(NodeState& node, const std::vector<std::string>& level);
 
 // Trusts the devices again if `fence` has awaited their cut, and only its target has left the ring,
-// within their `timeout` after `off_at`.
+// within their `timeout` after `off_at`. If the target holds a VM other than a drill's canary, it
+// only lets them power the target on, so that a new boot can confirm the death (R16).
 void end_wait_for_cut(ClusterState& state, const PowerOperation& fence, ClusterTime off_at,
                       const std::vector<std::string>& level);
 
