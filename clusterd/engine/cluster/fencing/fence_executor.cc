@@ -82,6 +82,15 @@ std::optional<Notice> misdirected_device(const NodeState& node) {
   return std::nullopt;
 }
 
+// Returns whether every synced voter has probed the satellites since the barrier.
+bool have_all_probed(const ClusterState& state, LogIndex barrier) {
+  return std::ranges::all_of(state.view.voters, [&](const auto& voter) {
+    if (voter.second.phase != MemberPhase::synced) return true;
+    const auto report = state.satellites.reports.find(voter.first);
+    return report != state.satellites.reports.end() && report->second.barrier.index >= barrier;
+  });
+}
+
 }  // namespace
 
 void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
@@ -137,9 +146,10 @@ bool FenceExecutor::may_report(StepContext& context, LocalOperation& local) {
   constexpr Duration kPowerOffDelay{2000};
   PowerOperationResult& result = *local.result;
   const auto& open = context.state().nodes.at(result.target).power;
-  const bool is_fence = open && open->id == result.op && open->kind == PowerOpKind::fence;
-  if (!is_fence || result.outcome != Outcome::done) return true;
+  if (!open || open->id != result.op) return true;
   const ClusterState& state = context.state();
+  if (is_regular_check(state, *open)) return may_report_check(context, local);
+  if (open->kind != PowerOpKind::fence || result.outcome != Outcome::done) return true;
   if (result.is_provisional) {
     if (!open->awaits_cut) return true;
     result.is_provisional = false;
@@ -176,18 +186,28 @@ bool FenceExecutor::may_report(StepContext& context, LocalOperation& local) {
   return false;
 }
 
+// The "off" of a member withdraws the trust in its device, but the member may have just lost its
+// power. The result therefore waits until the member has responded after a barrier, or has left.
+bool FenceExecutor::may_report_check(StepContext& context, const LocalOperation& local) {
+  const PowerOperationResult& result = *local.result;
+  const auto is_off = [](const auto& status) { return status.second == Power::off; };
+  if (std::ranges::none_of(result.statuses, is_off)) return true;
+  if (local.barrier == LogIndex{}) {
+    context.propose(Tick{result.op});
+    return false;
+  }
+  const ClusterState& state = context.state();
+  if (!is_satellite(state, result.target)) return context.stable(local.barrier);
+  return have_all_probed(state, local.barrier) && !is_suspect(state, result.target);
+}
+
 // Satellites acknowledge nothing. Instead, every synced voter probes them after the barrier, and
 // each that has not replied must then respond or be declared lost (R41).
 bool FenceExecutor::are_satellites_accounted_for(const ClusterState& state, LocalOperation& local) {
   const SatelliteTable& table = state.satellites;
   if (table.nodes.empty() || table.barrier.index < local.barrier) return true;
   if (!local.suspects) {
-    for (const auto& [id, member] : state.view.voters) {
-      if (member.phase != MemberPhase::synced) continue;
-      const auto report = table.reports.find(id);
-      if (report == table.reports.end() || report->second.barrier.index < local.barrier)
-        return false;
-    }
+    if (!have_all_probed(state, local.barrier)) return false;
     local.suspects = undecided_satellites(state);
   }
   erase_if(*local.suspects, [&](NodeId id) { return !is_undecided(state, id); });

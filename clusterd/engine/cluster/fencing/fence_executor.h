@@ -34,7 +34,7 @@ class FenceExecutor {
   struct LocalOperation {
     std::optional<PowerOperationResult> result;  // empty while the fence agents run
     Instant ended_at;
-    LogIndex barrier;  // of the Tick that follows a successful fence; {} until it is applied
+    LogIndex barrier;  // of the Tick that follows an "off"; {} until it is applied
     // The satellites that were silent after the barrier, and whose state is still unknown.
     std::optional<FlatSet<NodeId>> suspects;
 
@@ -44,6 +44,7 @@ class FenceExecutor {
   void begin(StepContext& context, NodeId target, const NodeState& node);
   void return_unstarted(StepContext& context);
   [[nodiscard]] static bool may_report(StepContext& context, LocalOperation& local);
+  [[nodiscard]] static bool may_report_check(StepContext& context, const LocalOperation& local);
   [[nodiscard]] static bool are_satellites_accounted_for(const ClusterState& state,
                                                          LocalOperation& local);
 
