@@ -30,8 +30,8 @@ CLUSTERD_NOTICE(plan_label_missing, (vm, label, node),
 
 CLUSTERD_NOTICE(receiving_node_absent, (node),
                 "{node} writes the replica disks, and its daemon is unavailable. Another node "
-                "takes over when {node} is confirmed dead. Start its daemon, or run `clusterctl "
-                "node fence {node}`");
+                "takes over when nothing on {node} can write them any more. Start its daemon, or "
+                "run `clusterctl node fence {node}`");
 CLUSTERD_NOTICE(receiving_node_fence_due, (outlook, remaining, plan),
                 "{outlook}; the node will be fenced in {remaining} unless its daemon returns, so "
                 "that another node can receive the plan {plan}");

@@ -1,6 +1,7 @@
 #include "fencing/census/census_exchange.h"
 
 #include <chrono>
+#include <optional>
 #include <random>
 #include <thread>
 #include <utility>
@@ -10,6 +11,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "fencing/census/count_guests.h"
+#include "fencing/census/writer_watch.h"
 
 namespace clusterd::census {
 namespace {
@@ -21,8 +23,9 @@ constexpr Duration kReconnectInterval{2000};
 
 struct Request {
   NodeId node;
+  std::optional<DaemonOutage> outage;
 
-  CLUSTERD_FIELDS(s.node);
+  CLUSTERD_FIELDS(s.node, s.outage);
 };
 
 struct Packet {
@@ -33,28 +36,31 @@ struct Packet {
 };
 
 // Returns when the connection fails.
-void reply_to_requests(corosync::SideGroup& group) {
+void reply_to_requests(corosync::SideGroup& group, WriterWatch& writers) {
   while (const auto received = group.receive(std::chrono::minutes(1))) {
     for (const auto& [sender, bytes] : received.value()) {
       const auto packet = from_bytes<Packet>(bytes);
       const auto* request = packet ? std::get_if<Request>(&packet->body) : nullptr;
       if (request == nullptr || request->node != group.self()) continue;
       const auto census = take_local_census();
-      const Packet reply = census ? Packet{packet->number, census.value()}
-                                  : Packet{packet->number, census.error().message};
+      Packet reply = census ? Packet{packet->number, census.value()}
+                            : Packet{packet->number, census.error().message};
+      if (auto* found = std::get_if<Census>(&reply.body); found != nullptr && request->outage) {
+        found->writers_ended = writers.ask(*request->outage);
+      }
       if (!group.send(to_bytes(reply))) return;
     }
   }
 }
 
-Result<Census> ask(NodeId node) {
+Result<Census> ask(const Request& request) {
   using Clock = std::chrono::steady_clock;
   const auto joined = corosync::SideGroup::join(kGroup);
   if (!joined) return joined.error();
   corosync::SideGroup& group = *joined.value();
   std::random_device random;
   const std::uint64_t number = std::uniform_int_distribution<std::uint64_t>()(random);
-  if (const Status sent = group.send(to_bytes(Packet{number, Request{node}})); !sent) {
+  if (const Status sent = group.send(to_bytes(Packet{number, request})); !sent) {
     return sent.error();
   }
   const auto deadline = Clock::now() + kReplyTimeout;
@@ -63,7 +69,7 @@ Result<Census> ask(NodeId node) {
     if (!received) return received.error();
     for (const auto& [sender, bytes] : received.value()) {
       const auto packet = from_bytes<Packet>(bytes);
-      if (sender != node || !packet || packet->number != number) continue;
+      if (sender != request.node || !packet || packet->number != number) continue;
       if (const auto* census = std::get_if<Census>(&packet->body)) return *census;
       if (const auto* why = std::get_if<std::string>(&packet->body)) {
         return Error{sanitize_line(*why)};
@@ -77,15 +83,18 @@ Result<Census> ask(NodeId node) {
 
 // A failure is not logged here. It is normal on a satellite, and the daemon that asks reports it.
 void serve_censuses() {
+  WriterWatch writers(WriterWatch::Host{});
   for (;; std::this_thread::sleep_for(kReconnectInterval)) {
-    if (const auto group = corosync::SideGroup::join(kGroup)) reply_to_requests(*group.value());
+    if (const auto group = corosync::SideGroup::join(kGroup)) {
+      reply_to_requests(*group.value(), writers);
+    }
   }
 }
 
 void CensusClient::take(const TakeCensus& request) {
   if (std::exchange(is_waiting_, true)) return;
   worker_.submit([this, request] {
-    return [this, request, found = ask(request.node)] {
+    return [this, request, found = ask({request.node, request.outage})] {
       is_waiting_ = false;
       const std::string problem = found ? ""
                                         : "Cannot count the guests of the node with the id " +

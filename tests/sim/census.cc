@@ -1,6 +1,7 @@
 #include "tests/sim/census.h"
 
 #include "tests/sim/renewer.h"
+#include "tests/sim/site_replication.h"
 
 namespace clusterd::sim {
 namespace {
@@ -33,7 +34,12 @@ void SimCensuses::take(const TakeCensus& request) {
   const auto reply = [this, request, &target, alive = std::weak_ptr(alive_)] {
     if (alive.expired() || !env_.renewers.at(target.id)->is_running()) return;
     if (!env_.connected(host_.id, target.id)) return;
-    env_.on_host(host_, kCensusDelay, [this, request, alive, found = census_of(target)] {
+    Census found = census_of(target);
+    if (request.outage && request.outage->machine == target.machine && env_.site != nullptr &&
+        env_.site->replication(target.id).have_writers_ended()) {
+      found.writers_ended = request.outage->down_since;
+    }
+    env_.on_host(host_, kCensusDelay, [this, request, alive, found] {
       if (!alive.expired()) post_(ReportCensus{request.node, request.asked, found});
     });
   };

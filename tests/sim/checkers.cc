@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/cluster/fencing/census.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/names.h"
@@ -363,7 +364,8 @@ static std::optional<VmId> guest_lost_by_default(const ClusterState& state, cons
   const bool receives = std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
     return plan.second.receiving_node == NodeBoot{victim.id, victim.boot};
   });
-  if (receives && !node->second.census) return std::nullopt;  // it is known to be idle (D6)
+  const bool rests_on_census = node->second.census && needs_census(state, victim.id);
+  if (receives && !rests_on_census) return std::nullopt;  // it is known to be idle (D6)
   for (const auto& [vm, domain] : victim.domains) {
     if (domain.state == DomainState::running && domain.agent && !domain.hung) return vm;
   }

@@ -146,10 +146,12 @@ void expire_points(SimSiteDisk& disk, const KeptPlan& plan, ClusterTime now, Che
 
 Replication* SimReplication::connect(Post post) {
   post_ = std::move(post);
+  has_daemon_ = true;
   return this;
 }
 
 void SimReplication::disconnect() {
+  has_daemon_ = false;
   ++session_;
   applying_ = false;
   senders_.clear();
@@ -159,6 +161,15 @@ void SimReplication::disconnect() {
   announcing_.clear();
   tests_.clear();
   waiting_tasks_.clear();
+}
+
+bool SimReplication::have_writers_ended() {
+  if (has_daemon_ || host_.storage_hung) return false;
+  for (std::uint32_t number = 1; number <= site_.cluster().options().vms; ++number) {
+    SimSiteDisk& disk = site_.disk(vm_id(number));
+    if (disk.writer == host_.id) disk.writer.reset();
+  }
+  return true;
 }
 
 void SimReplication::in_daemon(SimTime delay, std::function<void()> action) {

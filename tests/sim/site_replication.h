@@ -26,6 +26,9 @@ class SimReplication final : public Replication {
   [[nodiscard]] Replication* connect(Post post);
   // The host remains the writer of its replicas until a later daemon has configured its adapter.
   void disconnect();
+  // Returns whether nothing of a daemon is left here, and then ends the host's role as a writer.
+  // Its helpers outlive it while the storage hangs.
+  [[nodiscard]] bool have_writers_ended();
 
   void configure(const ConfigureReplication& request) override;
   void run(const RunReplicationTask& request) override;
@@ -119,6 +122,7 @@ class SimReplication final : public Replication {
   SimEnv& env_;
   SimHost& host_;
   Post post_;
+  bool has_daemon_ = false;
   std::uint64_t session_ = 0;
   ConfigureReplication wanted_;
   bool applying_ = false;  // `wanted_` is not in effect yet

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
@@ -23,8 +24,11 @@ struct Census {
   FlatSet<VmId> powered_off{};  // the VMs that have no process because their guests have shut down
   bool stopped = false;         // the daemon's service was stopped, so nothing tries to restart it
   bool upgrading = false;       // packages are being installed
+  // The `down_since` of a DaemonOutage. At some time after that, no process of the daemon was left,
+  // and the kernel has since written all that they had left in its cache (D6).
+  std::optional<ClusterTime> writers_ended{};
 
-  CLUSTERD_FIELDS(s.guests, s.paused, s.powered_off, s.stopped, s.upgrading);
+  CLUSTERD_FIELDS(s.guests, s.paused, s.powered_off, s.stopped, s.upgrading, s.writers_ended);
   friend bool operator==(const Census&, const Census&) = default;
 };
 
@@ -38,12 +42,21 @@ struct CensusRecord {
   friend bool operator==(const CensusRecord&, const CensusRecord&) = default;
 };
 
+// One uninterrupted absence of the daemon of a receiving node.
+struct DaemonOutage {
+  MachineId machine;  // another machine with the same node id must not reply for this one
+  ClusterTime down_since;
+
+  CLUSTERD_FIELDS(s.machine, s.down_since);
+};
+
 // Asks a node for a census. The port posts ReportCensus if the node replies, and otherwise nothing.
 struct TakeCensus {
   NodeId node;
   ClusterTime asked;
+  std::optional<DaemonOutage> outage{};  // also asks for Census::writers_ended
 
-  CLUSTERD_FIELDS(s.node, s.asked);
+  CLUSTERD_FIELDS(s.node, s.asked, s.outage);
 };
 
 // Event and log entry with the reply to a TakeCensus.

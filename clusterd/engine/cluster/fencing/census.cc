@@ -98,6 +98,18 @@ const CensusRecord* current_census(const NodeState& node) {
   return is_current ? &*node.census : nullptr;
 }
 
+bool is_absent_receiver(const ClusterState& state, NodeId id) {
+  const NodeState& node = state.nodes.at(id);
+  return node.daemon_down_since && std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
+           return plan.second.receiving_node == NodeBoot{id, node.boot};
+         });
+}
+
+bool have_writers_ended(const NodeState& node) {
+  const CensusRecord* census = current_census(node);
+  return census != nullptr && census->found.writers_ended == node.daemon_down_since;
+}
+
 std::optional<PendingFence> census_fence(const ClusterState& state, NodeId id) {
   const NodeState& node = state.nodes.at(id);
   const CensusRecord* census = current_census(node);

@@ -22,6 +22,13 @@ inline constexpr Duration kCensusAgreement{30000};
 // Returns the latest census of the node since the wait for its daemon began, or nullptr.
 [[nodiscard]] const CensusRecord* current_census(const NodeState& node);
 
+// Returns whether the node is in the ring without its daemon, and is the receiving node of a plan.
+[[nodiscard]] bool is_absent_receiver(const ClusterState& state, NodeId node);
+
+// Returns whether a census has shown that nothing on the node can still write for its daemon (D6).
+// That holds until a daemon joins, because none begins to write outside the view.
+[[nodiscard]] bool have_writers_ended(const NodeState& node);
+
 // Returns the fence that the latest census permits. Returns nullopt if there is no census, if a
 // guest may work, or if nothing waits. `blocked_by` has only the reasons that are particular to
 // this fence, and not the age of the census.

@@ -5,8 +5,10 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/engine/cluster/fencing/census.h"
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/ownership.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
@@ -153,6 +155,21 @@ std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) 
   return chosen;
 }
 
+// A role that could not be performed stays where it is, so that R22 can still fence its node.
+bool is_role_available(const ClusterState& state, const std::string& name, NodeId taker) {
+  const PlanState& plan = state.sites.plans.at(name);
+  if (!plan.receiving_node) return true;
+  const NodeState& holder = state.nodes.at(plan.receiving_node->node);
+  if (holder.boot != plan.receiving_node->boot || !have_writers_ended(holder)) return false;
+  // Only its daemon can demote the primary of a mirror.
+  const auto is_closed = [&](const auto& member) {
+    const VmState* vm = replica_of(state, plan, member.first);
+    return vm != nullptr && vm_storage().closed_on(state, *vm, taker).has_value();
+  };
+  return std::ranges::none_of(plan.vms, is_closed) &&
+         std::get<0>(receiving_fitness(state, name, taker).handicap) == 0;
+}
+
 std::optional<Notice> receiving_node_blocker(const ClusterState& state, const PlanState& plan) {
   if (!plan.receiving_node || in_view(state, *plan.receiving_node)) return std::nullopt;
   return notice::receiving_node_absent(node_name(state, plan.receiving_node->node));
@@ -201,7 +218,7 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeReceivingNode& body) {
   PlanState& plan = found->second;
   if (body.keeps) {
     if (auto blocker = view_blocker(state)) return blocker;
-    if (plan.receiving_node || !needs_receiving_node(plan)) {
+    if (!is_role_available(state, body.plan, host->node) || !needs_receiving_node(plan)) {
       return notice::plan_step_not_due(body.plan);
     }
     if (!may_receive(state, *host)) {

@@ -23,6 +23,10 @@ namespace clusterd {
 // the one with the fewest plans. Takes O(members of all plans), times the nodes for a plan whose
 // node changes.
 [[nodiscard]] std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state);
+// Returns whether `taker` may take the role: it is free, or its node has lost its daemon and every
+// writer, and `taker` can write all replicas. The plan must exist.
+[[nodiscard]] bool is_role_available(const ClusterState& state, const std::string& name,
+                                     NodeId taker);
 // Returns why the role is neither performed nor free, or nullopt.
 [[nodiscard]] std::optional<Notice> receiving_node_blocker(const ClusterState& state,
                                                            const PlanState& plan);

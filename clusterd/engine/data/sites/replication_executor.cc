@@ -114,7 +114,7 @@ void ReplicationExecutor::choose_role(StepContext& context) {
         !context.stopping() && chosen != receiving_nodes_.end() && chosen->second == self.node;
     if (plan.receiving_node == self) {
       if (!receives) leaving_.insert(name);
-    } else if (receives && !plan.receiving_node && !view_blocker(state)) {
+    } else if (receives && is_role_available(state, name, self.node) && !view_blocker(state)) {
       context.propose(ChangeReceivingNode{name, true});
     }
   }
