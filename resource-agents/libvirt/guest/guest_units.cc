@@ -48,6 +48,7 @@ std::optional<GuestUnits::Listing> GuestUnits::list() const {
     const nlohmann::json& id = json_member(unit, names.id);
     if (!id.is_number_unsigned()) continue;
     listing.online[id.get<std::uint64_t>()] = json_member(unit, "online") == true;
+    if (json_member(unit, "can-offline") == false) listing.fixed.insert(id.get<std::uint64_t>());
   }
   return listing;
 }
@@ -62,17 +63,23 @@ GuestUnits::State GuestUnits::bring_online() {
   const UnitNames& names = is_memory_ ? kBlockNames : kCpuNames;
   const auto listing = list();
   if (!listing) return State::unknown;
-  if (listing->online.empty()) return State::online;
+  if (listing->online.empty()) return present_.empty() ? State::online : State::incomplete;
   auto offline = nlohmann::json::array();
+  bool is_doubtful = false;
   for (const auto& [id, online] : listing->online) {
     const bool is_old = present_.empty() ? !is_memory_ && id < from_ : present_.contains(id);
-    if (!online && !is_old) offline.push_back({{names.id, id}, {"online", true}});
+    if (is_old) continue;
+    if (!online) offline.push_back({{names.id, id}, {"online", true}});
+    // Linux creates a unit's directory before its switch. In between, the agent reports the unit
+    // as online and fixed, as it does for good on Windows.
+    if (seen_.insert(id).second && listing->fixed.contains(id)) is_doubtful = true;
   }
   if (!offline.empty()) {
     const nlohmann::json command{{"execute", names.set}, {"arguments", {{names.list, offline}}}};
     std::ignore = send_(command.dump());  // the next call reads the result
     return State::incomplete;
   }
+  if (is_doubtful) return State::incomplete;
   const std::uint64_t lacking = present_.empty() ? to_ : to_ - from_;
   const std::uint64_t expected = present_.size() + ((lacking - 1) / listing->size) + 1;
   return listing->online.size() >= expected ? State::online : State::incomplete;

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 
 #include "clusterd/model/config/device_signature.h"
 #include "resource-agents/libvirt/guest/guest_agent.h"
@@ -30,6 +31,7 @@ class GuestUnits {
  private:
   struct Listing {
     std::map<std::uint64_t, bool> online;  // by id; empty if the agent has no such list
+    std::set<std::uint64_t> fixed;         // the units that cannot be set offline
     std::uint64_t size = 1;                // of a unit, in vCPUs or in bytes
   };
 
@@ -41,6 +43,7 @@ class GuestUnits {
   std::uint64_t from_;
   std::uint64_t to_;
   std::map<std::uint64_t, bool> present_;
+  std::set<std::uint64_t> seen_;  // the new units of earlier listings
 };
 
 }  // namespace clusterd::libvirt

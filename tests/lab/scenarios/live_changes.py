@@ -12,7 +12,7 @@ from clusterlab.definition import Definition  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 
 DRIVE = "<disk type='file' device='cdrom'>{}<target dev='hdc'/></disk>"
 INTERFACE = (f"<interface type='bridge'><source bridge='{network.GUEST_BRIDGE}'/>"
@@ -46,8 +46,12 @@ class LiveChanges:
 
     def wait_guest(self, vcpus, memory_mib, interfaces, disks):
         expected = [str(number) for number in (vcpus, memory_mib // 128, interfaces, *disks)]
-        wait_until(lambda: in_guest(self.cluster, "vm1", HARDWARE).split() == expected, 60.0,
-                   f"the guest has {expected}", 0.3)
+        try:
+            wait_until(lambda: in_guest(self.cluster, "vm1", HARDWARE).split() == expected, 60.0,
+                       f"the guest has {expected}", 0.3)
+        except WaitTimeout:
+            print(in_guest(self.cluster, "vm1", f"{HARDWARE}; dmesg | tail -20"), self.vm.report())
+            raise
 
 
 def body(scenario):
