@@ -151,13 +151,17 @@ def daemon_starts_despite_the_user(scenario, cluster):
 
 def fence_preempts_fence_tests(scenario, cluster):
     scenario.step("n1 loses power while root floods the other nodes with fence tests")
+    cluster.bmc("n3").set_delay(0.5)  # the queue must fill during one test, also on a slow disk
     with contextlib.ExitStack() as attacks:
         for name in ("n2", "n3"):
             attacks.enter_context(hostile(cluster.node(name), ROOT, "flood", 2, "fence-test"))
-        wait_until(lambda: cluster.ctl_result("n2", "fence-test").returncode == EXIT_UNAVAILABLE,
+        # An accepted request would end with a test, which is just when the queue has room again.
+        ask = ["timeout", "1", "clusterctl", "fence-test"]
+        wait_until(lambda: cluster.node("n2").run(ask, check=False).returncode == EXIT_UNAVAILABLE,
                    DEADLINE, "the queue of fence tests is full")
         cluster.node("n1").power_cut()
         scenario.measured("vm1 runs on n3 after", wait_vms(cluster, "n2", {"vm1": "n3"}, DEADLINE))
+    cluster.bmc("n3").set_delay(0)
     wait_until(lambda: cluster.ctl_result("n2", "fence-test", "n3").returncode == 0, DEADLINE,
                "fence tests are accepted again")
 
