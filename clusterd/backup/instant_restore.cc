@@ -41,8 +41,16 @@ block::JobContext while_serving(const block::JobContext& context, const SourcePo
 
 }  // namespace
 
-RestoreFailure check_take_overlays(const Destinations& disks) {
+RestoreFailure check_take_overlays(const Destinations& disks, const RestoreTask& task) {
   for (const block::Destination& disk : disks) {
+    if (task.has_exclusive_resource && !disk.is_file()) {
+      return failed_job(
+          BackupError::disk_failed,
+          fmt::format("the overlay of the disk {} would exist only on this node, and "
+                      "the VM has an exclusive resource that can move to another one. "
+                      "Restore the VM without --instant",
+                      disk.image.target));
+    }
     if (disk.takes_overlay) continue;
     return failed_job(BackupError::disk_failed,
                       fmt::format("the disk {} is shareable, passed through, or a raw LUKS "

@@ -8,8 +8,10 @@
 
 namespace clusterd::backup {
 
-// Fails if one of the disks cannot run on an overlay.
-[[nodiscard]] RestoreFailure check_take_overlays(const Destinations& disks);
+// Fails if one of the disks cannot run on an overlay, or if the task could not continue after a
+// failure of this node.
+[[nodiscard]] RestoreFailure check_take_overlays(const Destinations& disks,
+                                                 const RestoreTask& task);
 
 // Ends the first step: creates an overlay above the served `point` for each disk, and records them
 // for the next start of the guest.

@@ -92,7 +92,7 @@ class RestoreJob {
   RestoreFailure begin_instant() {
     if (auto failed = point_.open(SourcePoint::Access::served, xml_, disks_)) return failed;
     if (auto failed = check_destinations()) return failed;
-    if (auto failed = check_take_overlays(disks_)) return failed;
+    if (auto failed = check_take_overlays(disks_, task_)) return failed;
     if (auto failed = verify(RestoreWriter(context_, point_, disks_))) return failed;
     const auto stopped = stop_guest({});
     if (const auto* failed = std::get_if<BackupResult>(&stopped)) return *failed;

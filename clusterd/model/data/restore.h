@@ -122,8 +122,11 @@ struct RestoreTask {
   // VmRestore::since. It is part of the overlays' names, so that those of an earlier restore, which
   // a failed node may have kept, are never merged.
   ClusterTime since;
+  // Another VM can take an exclusive resource of this VM to another node. An overlay that exists
+  // only on this node could then not be merged.
+  bool has_exclusive_resource = false;
 
-  CLUSTERD_FIELDS(s.order, s.firmware, s.was_partial, s.resume, s.since);
+  CLUSTERD_FIELDS(s.order, s.firmware, s.was_partial, s.resume, s.since, s.has_exclusive_resource);
 };
 
 }  // namespace clusterd

@@ -12,6 +12,7 @@
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/model/config/resources.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
@@ -79,11 +80,13 @@ RestoreDispatch restore_dispatch(const ClusterState& state, const VmId& id) {
   if (auto held = vm_storage().held_elsewhere(state, vm, node, VmRun::current)) {
     return std::move(*held);
   }
-  return RestoreTask{.order = restore.order,
-                     .firmware = vm.firmware.files,
-                     .was_partial = restore.was_partial || runs_on_other_disks(vm, restore.order),
-                     .resume = restore.overlay_node.has_value(),
-                     .since = restore.since};
+  return RestoreTask{
+      .order = restore.order,
+      .firmware = vm.firmware.files,
+      .was_partial = restore.was_partial || runs_on_other_disks(vm, restore.order),
+      .resume = restore.overlay_node.has_value(),
+      .since = restore.since,
+      .has_exclusive_resource = has_exclusive(state.config, vm.definition.resources)};
 }
 
 void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> failure,

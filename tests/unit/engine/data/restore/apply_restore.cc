@@ -180,6 +180,14 @@ TEST_CASE_METHOD(RestoreCluster, "restore: a lost writer is fenced before the ne
   CHECK(std::get<RestoreTask>(restore_dispatch(state(), web)).was_partial);
 }
 
+TEST_CASE_METHOD(RestoreCluster, "restore: the job learns of an exclusive resource of the VM") {
+  const bool exclusive = GENERATE(false, true);
+  begin();
+  state().config.resources["vg"].exclusive = exclusive;
+  guest().definition.resources = {"vg"};
+  CHECK(std::get<RestoreTask>(restore_dispatch(state(), web)).has_exclusive_resource == exclusive);
+}
+
 TEST_CASE_METHOD(RestoreCluster, "restore: partial disks never boot, under any name (D6)") {
   fail_partly();
   CHECK(start() == notice::disk_partly_restored);
