@@ -171,6 +171,32 @@ bool is_ejection(const KnownDisks& known, const Signatures& declared, const Sign
   return (disk != nullptr && disk->recovered) || std::ranges::any_of(changes, omits_declared_disk);
 }
 
+// Returns whether `report` switches the running disk `key`, which the declaration has replaced or
+// removed since. `run` and `changes` are those from before the report.
+bool switches_discarded_disk(const Signatures& declared, const Signatures& run,
+                             const DeviceChanges& changes, const ReportDevices& report,
+                             const std::string& key) {
+  const DeviceSignature* before = find_device(run, key);
+  const DeviceSignature* found = signature_of(report.changes.at(key));
+  if (before == nullptr || found == nullptr || !before->written || !found->written ||
+      changes.contains(key)) {
+    return false;
+  }
+  const bool is_switch =
+      !report.unexplained.contains(key) || is_backed_by(*found, before->source) ||
+      is_backed_by(*before, found->source) || is_same_disk(before->source, found->source);
+  // The next start needs the new disk if it continues a declared one.
+  const auto is_continued = [&](const auto& other) {
+    const DeviceSignature& disk = other.second;
+    return is_same_disk(disk.source, before->source) || is_backed_by(disk, before->source) ||
+           is_same_disk(disk.source, found->source) ||
+           (is_backed_by(*found, disk.source) && !is_backed_by(*before, disk.source));
+  };
+  return is_switch && std::ranges::none_of(declared, [&](const auto& other) {
+           return other.second.written && is_continued(other);
+         });
+}
+
 // Returns whether a numbered device, such as shmem/1, has only taken the number of an ejected one.
 bool is_renumbered(const Signatures& declared, const DeviceChanges& report, const std::string& key,
                    const RunningDevice& device) {
@@ -261,6 +287,9 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
       continue;
     }
     if (as_declared || (device && is_renumbered(declared, report.changes, key, *device))) continue;
+    if (state.feature_level >= 4 && switches_discarded_disk(declared, run, earlier, report, key)) {
+      continue;
+    }
     std::optional<RunningDevice>& change = definition.changes[key] = device;
     if (change && recorded + change->xml.size() > kRecordedXmlLimit) change->xml.clear();
     if (change) recorded += change->xml.size();

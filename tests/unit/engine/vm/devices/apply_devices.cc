@@ -190,6 +190,42 @@ RunningDevice overlay_of(const std::string& base) {
 
 }  // namespace
 
+TEST_CASE_METHOD(DeviceBench, "devices: a switch does not override a declared replacement (R31)") {
+  cluster.state().feature_level = 4;
+  const bool removed = GENERATE(false, true);
+  cluster.must(declaring({{removed ? "disk/vdb" : "disk/vda", "/san/new"}}));
+  const Signatures declared = effective().signatures;
+  RunningDevice overlay = disk("/san/overlay");
+  overlay.signature.details["backing"] = "/san/base";
+  for (const RunningDevice& found : {overlay, disk("/san/base"), disk("/san/copy")}) {
+    report({{"disk/vda", found}});
+    CHECK(web_state().definition.running.at("disk/vda") == found.signature);
+    CHECK(effective().signatures == declared);
+    CHECK_FALSE(blocker());
+  }
+  CHECK(find_outdated(state(), web, "/san/base") != nullptr);
+}
+
+TEST_CASE_METHOD(DeviceBench, "devices: a switch is recorded if it may continue a declared disk") {
+  cluster.state().feature_level = 4;
+  RunningDevice found = disk("/san/overlay");
+  ReportDevices body{web, web_state().generation, {}};
+  SECTION("the disk is declared under another target") {
+    cluster.must(declaring({{"disk/vdb", "/san/base"}}));
+  }
+  SECTION("the guest has been on the declared disk meanwhile") {
+    cluster.must(declaring({{"disk/vda", "/san/new"}}));
+    found.signature.details["backing"] = "/san/new";
+  }
+  SECTION("no block job explains the new disk") {
+    cluster.must(declaring({{"disk/vda", "/san/new"}}));
+    body.unexplained = {"disk/vda"};
+  }
+  body.changes["disk/vda"] = found;
+  cluster.must(body, n1);
+  CHECK(effective().signatures.at("disk/vda").source == "/san/overlay");
+}
+
 TEST_CASE("devices: a detail counts only if both sides give it") {
   const DeviceSignature declared{"/top", {{"backing1", "/base"}}};
   CHECK(is_same_device(declared, {"/top", {{"backing1", "/base"}, {"backing2", ""}}}));
