@@ -43,11 +43,10 @@ Result<mover::Changes> read_changes(block::JobContext& context, const mover::Rep
 
 // The engine may not know yet that virsh has moved the guest out of the cluster (R30).
 Status check_not_departed(const libvirt::Session& session, VmId vm) {
-  const auto departures = libvirt::HookRecords(session.state_dir()).departures();
+  const auto departures = libvirt::DepartureRecords(session.state_dir(), session.run_dir()).all();
   if (!departures) return departures.error();
   if (!departures.value().contains(vm)) return ok_status();
-  return Error{"the guest was migrated away by another program. When it is certainly off, remove " +
-               session.state_dir() + "/departed/" + vm.str() + " and repeat the restore"};
+  return Error{"another program has migrated or saved the guest"};
 }
 
 }  // namespace

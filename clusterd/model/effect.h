@@ -8,6 +8,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/large_variant.h"
 #include "clusterd/model/event.h"
+#include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
@@ -49,7 +50,8 @@ struct EffectTypes {
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
       UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer, RunVolumeJob,
       CancelVolumeJob, CheckPool, ProbeSatellites, StartSecondary, ControlPrimary, SaveDiagnostics,
-      WatchNfsClient, ReleaseNfsOwner, TakeCensus, Inspect, SurveyVolumes, GuardDevices>;
+      WatchNfsClient, ReleaseNfsOwner, TakeCensus, Inspect, SurveyVolumes, GuardDevices,
+      UpdateDeparture>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

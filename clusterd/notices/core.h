@@ -80,7 +80,13 @@ CLUSTERD_NOTICE(awaiting_absent_node_report, (condition, vm, node),
 
 // Holds (R30).
 CLUSTERD_NOTICE(hold_cause_migrated, (source),
-                "the VM left {source} by a migration that clusterd did not start");
+                "the VM left {source} by a migration or a save that clusterd did not start");
+CLUSTERD_NOTICE(hold_cause_saved, (source), "the VM was saved to a file on {source}");
+CLUSTERD_NOTICE(
+    hold_may_resume, (cause, source, vm),
+    "{cause}. To resume it, run `virsh restore FILE` on {source}, or `virsh start` after "
+    "`virsh managedsave`. To boot it instead, make sure that the saved copy runs "
+    "nowhere, delete it, and run `clusterctl vm release {vm}`");
 CLUSTERD_NOTICE(hold_cause_source_lost, (source),
                 "{source} failed during a migration that clusterd did not start");
 CLUSTERD_NOTICE(hold_may_run_outside, (cause, vm),

@@ -71,6 +71,7 @@ class Hypervisor {
   virtual void forget_firmware(const ForgetFirmware& request) = 0;
   // Writes to the disk in the background, in the order of the requests. A failure is only logged.
   virtual void keep_devices(const KeepDevices& request) = 0;
+  virtual void update_departure(const UpdateDeparture& request) = 0;
   // Registers the VM with the libvirt hook, without blocking. The registration is durable before
   // any later Store::sync() or Store::install() succeeds (R23).
   virtual void protect(VmId vm) = 0;

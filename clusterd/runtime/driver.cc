@@ -337,6 +337,10 @@ void Driver::execute(const KeepDevices& effect) {
   ports_.hypervisor.keep_devices(effect);
 }
 
+void Driver::execute(const UpdateDeparture& effect) {
+  ports_.hypervisor.update_departure(effect);
+}
+
 void Driver::execute(const Protect& effect) {
   ports_.hypervisor.protect(effect.vm);
 }

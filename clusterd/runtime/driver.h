@@ -198,6 +198,7 @@ class Driver final : public GroupListener, public LinkListener, public EventSink
   void execute(const SendSnapshot& effect);
   void execute(const Protect& effect);
   void execute(const KeepDevices& effect);
+  void execute(const UpdateDeparture& effect);
   void execute(const CaptureFirmware& effect);
   void execute(const ForgetFirmware& effect);
   void execute(const DispatchStart& effect);

@@ -78,7 +78,7 @@ Result<Census> count_guests(const HostPaths& paths) {
     if (!counted) return counted.error();
   }
   // After a fence, such a VM would start although it may be running outside the cluster (R30).
-  const auto departed = libvirt::HookRecords(paths.state_dir).departures();
+  const auto departed = libvirt::DepartureRecords(paths.state_dir, paths.run_dir).all();
   if (!departed) return departed.error();
   census.guests += static_cast<std::uint32_t>(processes.qemu.size() + departed.value().size());
   const auto powered_off = libvirt::GuestShutdowns(paths.run_dir).all();

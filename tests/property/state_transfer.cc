@@ -93,6 +93,7 @@ struct NoHypervisor final : Hypervisor {
   void capture_firmware(const CaptureFirmware&) override {}
   void forget_firmware(const ForgetFirmware&) override {}
   void keep_devices(const KeepDevices&) override {}
+  void update_departure(const UpdateDeparture&) override {}
   void protect(VmId) override {}
   std::set<VmId> protected_vms() const override { return {}; }
 };

@@ -307,6 +307,10 @@ void Player::add_world() {
       source.abort_external_migration(vm);
     }
   };
+  commands_["virsh-save"] = [this](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    if (!node_of_vm(w[1]).hypervisor().save(vm)) throw Failure("libvirt rejects the save");
+  };
   commands_["outside"] = [this](const Words& w) {
     auto& copy = cluster().env().world.outside[sim::vm_id(vm_number(word(w, 1)))];
     copy.running = either(word(w, 2), "runs", "stops");

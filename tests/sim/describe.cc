@@ -476,6 +476,11 @@ class Describer {
   std::string operator()(const KeepDevices& e) const {
     return (e.devices ? "saves the devices of " : "deletes the saved devices of ") + vm(e.vm);
   }
+  std::string operator()(const UpdateDeparture& e) const {
+    if (e.action == DepartureAction::forget) return "forgets the departure of " + vm(e.vm);
+    return (e.action == DepartureAction::permit_resume ? "permits" : "forbids") +
+           (" the restore of the saved " + vm(e.vm));
+  }
   std::string operator()(const Protect& e) const { return "protects " + vm(e.vm); }
   std::string operator()(const DispatchStart& e) const {
     return fmt::format("STARTS {} (operation {})", e.name, e.op.str());

@@ -37,6 +37,28 @@ void SimHypervisor::abort_external_migration(VmId vm) {
   host_.migrating_out.erase(vm);  // libvirt sends no event
 }
 
+bool SimHypervisor::save(VmId vm) {
+  if (!begin_external_migration(vm)) return false;
+  host_.saved.insert(vm);
+  vanish(vm, StopCause::destroyed);
+  return true;
+}
+
+void SimHypervisor::update_departure(const UpdateDeparture& request) {
+  switch (request.action) {
+    case DepartureAction::forget:
+      host_.departed.erase(request.vm);
+      host_.saved.erase(request.vm);
+      break;
+    case DepartureAction::permit_resume:
+      host_.resume_permits.insert(request.vm);
+      break;
+    case DepartureAction::revoke_resume:
+      host_.resume_permits.erase(request.vm);
+      break;
+  }
+}
+
 void SimHypervisor::end_unknown_process(VmId vm) {
   env_.trace.log([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
   env_.world.domain_gone(host_, vm);

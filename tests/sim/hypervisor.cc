@@ -19,6 +19,7 @@ void SimHypervisor::connect(Post post) {
   completed_.clear();
   armed_firmware_.clear();
   host_.grants.clear();
+  host_.resume_permits.clear();
   if (blocker_) report_blocker(seconds(18));
   if (!available_) return;
   post_later(env_.between(milliseconds(5), milliseconds(50)), HypervisorConnection{true, ""});
@@ -201,6 +202,7 @@ CoreFlag SimHypervisor::own_core_flag() const {
 void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
+  host_.saved.erase(vm);
   host_.guest_shutdowns.erase(vm);
   SimDomain guest = with_devices(SimDomain{.started_by = op}, vm, request);
   guest.replicable = request != nullptr && !request->replicated_disk.empty();
@@ -286,7 +288,8 @@ void SimHypervisor::resume(const ResumeGuest& request) {
 bool SimHypervisor::manual_start(VmId vm, Hook hook) {
   if (!host_.powered || host_.active(vm) || host_.incoming.count(vm) != 0) return false;
   // A grant names an operation, so it never covers a manual start.
-  if (hook == Hook::checked && host_.hook_files.count(vm) != 0) return false;
+  const bool permitted = !host_.hook_files.contains(vm) || host_.resume_permits.contains(vm);
+  if (hook == Hook::checked && !permitted) return false;
   if (!env_.mirrors->can_open(host_.id, env_.world.latest_devices[vm].devices)) return false;
   appear(vm, OpId{});
   return true;
@@ -420,6 +423,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   DomainObservation seen;
   seen.vm = vm;
   seen.external = external_migration(vm);
+  seen.saved = seen.external == ExternalMigration::departed && host_.saved.contains(vm);
   seen.devices = observe_devices(vm);
   if (host_.guest_shutdowns.contains(vm)) seen.cause = StopCause::guest_shutdown;
   const auto domain = host_.domains.find(vm);

@@ -99,6 +99,7 @@ class SimHypervisor final : public Hypervisor {
   void capture_firmware(const CaptureFirmware& request) override;
   void forget_firmware(const ForgetFirmware& request) override;
   void keep_devices(const KeepDevices& request) override;
+  void update_departure(const UpdateDeparture& request) override;
   void protect(VmId vm) override;
   [[nodiscard]] std::set<VmId> protected_vms() const override { return host_.hook_files; }
 
@@ -129,6 +130,8 @@ class SimHypervisor final : public Hypervisor {
   // Completes or aborts that migration. Has no effect if the domain has stopped since.
   void complete_external_migration(VmId vm);
   void abort_external_migration(VmId vm);
+  // Runs `virsh save`. Returns false, without effect, if a migration could not begin.
+  bool save(VmId vm);
   // Switches or attaches a device as virsh would, or removes it if `source` is empty, as the
   // guest also can. A switch copies the data. Returns
   // false if libvirt would reject that, or if the VM has no simulated devices (devices.h).

@@ -68,6 +68,7 @@ void SimWorld::power_off(SimHost& host) {
   host.deferred.clear();
   host.grants.clear();
   host.revert_permits.clear();
+  host.resume_permits.clear();
   host.snapshot_lists.clear();
   host.guest_shutdowns.clear();
   host.resources.clear();

@@ -117,6 +117,8 @@ struct SimHost {
   std::set<std::string> resources;  // those that are active
   std::set<VmId> migrating_out;     // by an external migration
   std::set<VmId> departed;          // on disk: the hook's departure records
+  std::set<VmId> saved;             // on disk: those of these records that are due to a save
+  std::set<VmId> resume_permits;    // on tmpfs, by the daemon
   std::set<VmId> revert_permits;    // on tmpfs, by the hook
   std::set<VmId> guest_shutdowns;   // on tmpfs, by the hook
   std::map<VmId, SimSnapshotList> snapshot_lists;  // on tmpfs

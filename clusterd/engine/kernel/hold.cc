@@ -36,12 +36,25 @@ bool is_migrating_out(const VmState& vm) {
                              [](const auto& holder) { return holder.second.migrating_out; });
 }
 
+bool is_saved_on(const VmState& vm, NodeId node) {
+  return vm.hold && vm.hold->cause == HoldCause::saved && vm.hold->source == node;
+}
+
+void release_hold(VmState& vm) {
+  if (vm.hold && vm.hold->cause == HoldCause::saved) vm.awaiting.insert(vm.hold->source);
+  vm.hold.reset();
+}
+
 Notice hold_reason(const ClusterState& state, const VmState& vm) {
   if (vm.hold->cause == HoldCause::left_plan) return notice::hold_left_plan(vm.name);
   const std::string source = node_name(state, vm.hold->source);
   Notice cause = notice::hold_cause_migrated(source);
   if (vm.hold->cause == HoldCause::source_lost) cause = notice::hold_cause_source_lost(source);
   if (vm.hold->cause == HoldCause::restored) cause = notice::hold_cause_restored();
+  if (vm.hold->cause == HoldCause::saved) {
+    cause = notice::hold_cause_saved(source);
+    if (!vm.tombstone) return notice::hold_may_resume(cause, source, vm.name);
+  }
   return vm.tombstone ? notice::hold_reserves_disks(cause, vm.name)
                       : notice::hold_may_run_outside(cause, vm.name);
 }
@@ -78,14 +91,14 @@ std::optional<Notice> release_deleted(ClusterState& state, const VmCommandEntry&
 }
 
 bool hold_if_departed(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
-                      ExternalMigration external, StopCause cause) {
+                      ExternalMigration external, StopCause cause, bool saved) {
   const auto holder = vm.holders.find(host);
   if (holder == vm.holders.end()) return false;
   const ObservedState& before = holder->second;
   const bool by_event = cause == StopCause::migrated && before.state != DomainState::absent;
   if (external != ExternalMigration::departed && !before.migrating_out && !by_event) return false;
   vm.last_host = host;
-  place_hold(state, id, vm, host.node, HoldCause::migrated);
+  place_hold(state, id, vm, host.node, saved ? HoldCause::saved : HoldCause::migrated);
   return true;
 }
 

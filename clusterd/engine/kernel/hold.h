@@ -3,7 +3,7 @@
 // a holder, which is a boot on which the VM may be active.
 //
 // The libvirt hook writes a departure record on the source if a domain stops during an outgoing
-// migration. The node reports it as ExternalMigration::departed.
+// migration, or by a save. The node reports it as ExternalMigration::departed.
 #pragma once
 
 #include <optional>
@@ -33,6 +33,13 @@ namespace clusterd {
 // Returns true if a holder reports that an external migration of `vm` is in progress.
 [[nodiscard]] bool is_migrating_out(const VmState& vm);
 
+// Returns true if `vm` is held because it was saved on `node`, which may then resume it.
+[[nodiscard]] bool is_saved_on(const VmState& vm, NodeId node);
+
+// Ends the hold of a declared VM for an operator. If it was saved, its next start waits for a
+// report of its source, where `virsh restore` was permitted until now.
+void release_hold(VmState& vm);
+
 // Returns why `vm` is held and what the operator can do. Precondition: `vm.hold` is set.
 [[nodiscard]] Notice hold_reason(const ClusterState& state, const VmState& vm);
 
@@ -52,7 +59,9 @@ void place_hold(ClusterState& state, VmId id, VmState& vm, NodeId source, HoldCa
 // Evaluates the report of `host` that `vm` is absent there. `external` comes from the libvirt hook,
 // and `cause` from libvirt's stop event. If either, or an earlier report of `host`, shows an
 // external migration, places a hold and returns true. Returns false if `host` is not a holder.
+// `saved` is ReportVm::saved.
 [[nodiscard]] bool hold_if_departed(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
-                                    ExternalMigration external, StopCause cause);
+                                    ExternalMigration external, StopCause cause,
+                                    bool saved = false);
 
 }  // namespace clusterd

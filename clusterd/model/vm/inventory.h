@@ -135,9 +135,10 @@ struct DomainObservation {
   StopCause cause = StopCause::none;         // for an absent domain, if the hook has recorded it
   std::string machine{};                // of an active domain, with its version; empty if unknown
   std::optional<CoreFlag> core_flag{};  // of an active domain
+  bool saved = false;                   // the departure in `external` was a save to a file
 
   CLUSTERD_FIELDS(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices,
-                  s.cause, s.machine, s.core_flag);
+                  s.cause, s.machine, s.core_flag, s.saved);
 };
 
 // Event: libvirt signalled a change of a domain. The engine finds the new state with a QueryDomain.

@@ -127,10 +127,11 @@ struct ReportVm {
   ExternalMigration external = ExternalMigration::none;
   std::string machine{};                // replaces VmDefinition::machine unless it is empty
   std::optional<CoreFlag> core_flag{};  // replaces VmDefinition::core_flag
+  bool saved = false;                   // the departure in `external` was a save to a file
 
   CLUSTERD_FIELDS(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason,
-                  s.passed_checks, s.external, s.machine, s.core_flag);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 11; }
+                  s.passed_checks, s.external, s.machine, s.core_flag, s.saved);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 10 : 12; }
 };
 
 // Log entry: the sender has no domain for any of these VMs, which await its report. It stands for

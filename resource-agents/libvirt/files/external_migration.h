@@ -34,4 +34,8 @@ inline constexpr unsigned kOptionalMigrationFlags =
 [[nodiscard]] Result<bool> migrates_externally(const std::string& name,
                                                const std::string& directory = kStatusDirectory);
 
+// Returns true if libvirt is saving the domain `name` to a file. Fails like the above.
+[[nodiscard]] Result<bool> is_being_saved(const std::string& name,
+                                          const std::string& directory = kStatusDirectory);
+
 }  // namespace clusterd::libvirt

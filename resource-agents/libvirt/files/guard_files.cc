@@ -163,18 +163,6 @@ bool Protection::contains(VmId vm) const {
   return vms_.contains(vm);
 }
 
-Status HookRecords::add_departure(VmId vm) const {
-  return add_file(departed_, vm.str());
-}
-
-Status HookRecords::remove_departure(VmId vm) const {
-  return remove_guard_file(departed_ + "/" + vm.str());
-}
-
-Result<std::set<VmId>> HookRecords::departures() const {
-  return vms_in(departed_);
-}
-
 Status HookRecords::add_qemu_user(uid_t user) const {
   const std::string name = std::to_string(user);
   // This runs at every start of a domain, which should not wait for two fsync calls.
@@ -233,6 +221,32 @@ Status VmFiles::remove(VmId vm) const {
 
 Result<std::set<VmId>> VmFiles::all() const {
   return vms_in(directory_);
+}
+
+Status DepartureRecords::remove(VmId vm) const {
+  for (const auto& [kind, files] : files_) {
+    if (Status removed = files.remove(vm); !removed) return removed;
+  }
+  return ok_status();
+}
+
+Result<std::map<VmId, DepartureKind>> DepartureRecords::all() const {
+  std::map<VmId, DepartureKind> found;
+  for (const auto& [kind, files] : files_) {
+    const auto vms = files.all();
+    if (!vms) return vms.error();
+    for (const VmId& vm : vms.value()) found.emplace(vm, kind);
+  }
+  return found;
+}
+
+Status ResumePermits::clear() const {
+  const auto vms = all();
+  if (!vms) return vms.error();
+  for (const VmId& vm : vms.value()) {
+    if (Status removed = remove(vm); !removed) return removed;
+  }
+  return ok_status();
 }
 
 Status HookFlag::set() const {

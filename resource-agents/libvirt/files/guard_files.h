@@ -73,21 +73,13 @@ class Protection {
 // empty file in `state_dir`, durable when the call returns. Every call can fail with an I/O error.
 class HookRecords {
  public:
-  explicit HookRecords(const std::string& state_dir)
-      : departed_(state_dir + "/departed"), users_(state_dir + "/qemu-users") {}
-
-  // `departed/UUID`: the VM last stopped on this host during a migration that clusterd did not
-  // start, so it may be running elsewhere.
-  [[nodiscard]] Status add_departure(VmId vm) const;
-  [[nodiscard]] Status remove_departure(VmId vm) const;
-  [[nodiscard]] Result<std::set<VmId>> departures() const;
+  explicit HookRecords(const std::string& state_dir) : users_(state_dir + "/qemu-users") {}
 
   // `qemu-users/UID`: libvirt has run a QEMU as this user, for example by a domain's DAC label.
   [[nodiscard]] Status add_qemu_user(uid_t user) const;
   [[nodiscard]] Result<std::set<uid_t>> qemu_users() const;
 
  private:
-  std::string departed_;
   std::string users_;
 };
 
@@ -142,6 +134,42 @@ struct RevertPermits : VmFiles {
 // survives a reboot, so a guest that was shut down together with its host starts again.
 struct GuestShutdowns : VmFiles {
   explicit GuestShutdowns(const std::string& run_dir) : VmFiles(run_dir + "/shutdowns") {}
+};
+
+enum class DepartureKind {
+  migration,     // `<state_dir>/departed/UUID`: by a program other than clusterd
+  save,          // `<state_dir>/saved/UUID`
+  managed_save,  // `<run_dir>/saved/UUID`
+};
+
+// The VMs whose last run on this host has ended in a way that lets them continue elsewhere (R30).
+// The hook writes these records, also while the daemon is down. Every call can fail with an I/O
+// error.
+//
+// A managed save can only resume on this host, where the hook rejects it. Its record does not
+// survive a reboot, so a guest that libvirt-guests has saved at the host's shutdown starts again.
+class DepartureRecords {
+ public:
+  DepartureRecords(const std::string& state_dir, const std::string& run_dir)
+      : files_{{DepartureKind::migration, VmFiles(state_dir + "/departed")},
+               {DepartureKind::save, VmFiles(state_dir + "/saved")},
+               {DepartureKind::managed_save, VmFiles(run_dir + "/saved")}} {}
+
+  [[nodiscard]] Status add(VmId vm, DepartureKind kind) const { return files_.at(kind).add(vm); }
+  [[nodiscard]] Status remove(VmId vm) const;
+  [[nodiscard]] Result<std::map<VmId, DepartureKind>> all() const;
+
+ private:
+  std::map<DepartureKind, VmFiles> files_;
+};
+
+// `<run_dir>/resumes/UUID` lets libvirt start a VM that was saved on this host. Only the daemon
+// issues such a permit, while the VM is held (R30).
+struct ResumePermits : VmFiles {
+  explicit ResumePermits(const std::string& run_dir) : VmFiles(run_dir + "/resumes") {}
+
+  // Removes all permits.
+  [[nodiscard]] Status clear() const;
 };
 
 // A fact about this host's libvirt, which holds while a file in `<run_dir>/hook` exists.

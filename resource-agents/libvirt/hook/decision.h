@@ -35,6 +35,9 @@ struct GuardFiles {
   std::function<FilePresence(const Uuid&)> revert_permit{};
   bool activates_disks_early = false;
   bool drops_io_threads = false;
+  std::function<FilePresence(const Uuid&)> resume_permit = [](const Uuid&) {
+    return FilePresence::absent;
+  };
 };
 
 struct Call {
@@ -92,6 +95,8 @@ struct Decision {
   // The XML of a snapshot has the metadata of the run in which it was taken, which proves nothing.
   const bool restarts = call.operation == "prepare" || call.operation == "start";
   if (restarts && files.revert_permit(*uuid) == FilePresence::present) return {};
+  const bool resumes = restarts || call.operation == "restore";
+  if (resumes && files.resume_permit(*uuid) == FilePresence::present) return {};
   const char* const why = protection == FilePresence::present
                               ? "it is managed by the cluster"
                               : "its protection file cannot be read";

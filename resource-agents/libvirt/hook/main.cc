@@ -45,7 +45,7 @@ constexpr std::size_t kMaxXmlBytes = 16U << 20;
 const char kProtected[] = CLUSTERD_STATE_DIR "/protected";
 const char kGrants[] = CLUSTERD_RUN_DIR "/grants";
 const char kReverts[] = CLUSTERD_RUN_DIR "/reverts";
-const char kDomainLogs[] = "/var/log/libvirt/qemu";
+const char kResumes[] = CLUSTERD_RUN_DIR "/resumes";
 
 FilePresence presence_of(const std::string& path) {
   struct stat found{};
@@ -128,7 +128,8 @@ int main(int argc, char** argv) {
       any_protection,
       [](const Uuid& uuid) { return presence_of(std::string(kReverts) + "/" + uuid.str()); },
       clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set(),
-      clusterd::libvirt::HookFlag::no_io_threads(CLUSTERD_RUN_DIR).is_set()};
+      clusterd::libvirt::HookFlag::no_io_threads(CLUSTERD_RUN_DIR).is_set(),
+      [](const Uuid& uuid) { return presence_of(std::string(kResumes) + "/" + uuid.str()); }};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
     make_room_for_start(call, files);
@@ -139,16 +140,18 @@ int main(int argc, char** argv) {
       std::fprintf(stderr, "clusterd: revert rejected: %s\n", own.error().message.c_str());
       return 1;
     }
+    const clusterd::hook::LibvirtDirectories directories;
     auto recorded = clusterd::hook::update_records(
         call, files, clusterd::libvirt::HookRecords(CLUSTERD_STATE_DIR),
-        clusterd::libvirt::kStatusDirectory);
+        clusterd::libvirt::DepartureRecords(CLUSTERD_STATE_DIR, CLUSTERD_RUN_DIR), directories);
     const auto ended = clusterd::hook::record_end_of_run(
         call, files, saved, clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR),
         clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = ended;
     // Without this record the VM is only restarted, so a failure must not skip the steps below.
     const auto shut_down = clusterd::hook::record_guest_shutdown(
-        call, files, clusterd::libvirt::GuestShutdowns(CLUSTERD_RUN_DIR), kDomainLogs, ::getppid());
+        call, files, clusterd::libvirt::GuestShutdowns(CLUSTERD_RUN_DIR), directories.logs,
+        ::getppid());
     if (!shut_down) std::fprintf(stderr, "clusterd: %s\n", shut_down.error().message.c_str());
     const auto kept = clusterd::hook::record_snapshots(call, files, snapshots,
                                                        clusterd::libvirt::kStatusDirectory);

@@ -354,10 +354,12 @@ LibvirtHypervisor::LibvirtHypervisor(LibvirtOptions options, Sink<HypervisorEven
   // From now on, the hook rejects any start that an earlier daemon left in libvirt's queue.
   const Status cleared = core_->grants.clear();
   if (!cleared) core_->log("Cannot remove old start grants: " + cleared.error().message);
+  revoke_resumes();
   core_->connect();
 }
 
 LibvirtHypervisor::~LibvirtHypervisor() {
+  revoke_resumes();
   core_->close();
 }
 
@@ -512,6 +514,34 @@ void LibvirtHypervisor::keep_devices(const KeepDevices& request) {
                        if (ticket.claim() && !kept) fail(kept.error().message);
                      },
                      [fail] { fail("the write did not finish in time"); }});
+}
+
+void LibvirtHypervisor::revoke_resumes() {
+  const Status cleared = ResumePermits(core_->options.run_dir).clear();
+  if (!cleared) core_->log("Cannot revoke the permits of saved VMs: " + cleared.error().message);
+}
+
+void LibvirtHypervisor::update_departure(const UpdateDeparture& request) {
+  const auto core = core_;
+  const VmId vm = request.vm;
+  const auto fail = [core, vm](const std::string& cause) {
+    core->log(fmt::format("Cannot update the departure of {}: {}", vm.str(), cause));
+  };
+  if (request.action != DepartureAction::forget) {
+    const ResumePermits permits(core->options.run_dir);  // on tmpfs, so this does not block
+    const Status updated =
+        request.action == DepartureAction::permit_resume ? permits.add(vm) : permits.remove(vm);
+    if (!updated) fail(updated.error().message);
+    return;
+  }
+  core->pool.submit(
+      {WorkKind::query, vm, Clock::now() + core->options.list_timeout,
+       [core, vm, fail](Session&, Ticket& ticket) {
+         const Status removed =
+             DepartureRecords(core->options.state_dir, core->options.run_dir).remove(vm);
+         if (ticket.claim() && !removed) fail(removed.error().message);
+       },
+       [fail] { fail("the removal did not finish in time"); }});
 }
 
 void LibvirtHypervisor::protect(VmId vm) {

@@ -90,6 +90,7 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void capture_firmware(const CaptureFirmware& request) override;
   void forget_firmware(const ForgetFirmware& request) override;
   void keep_devices(const KeepDevices& request) override;
+  void update_departure(const UpdateDeparture& request) override;
   void protect(VmId vm) override;
   // Durably writes the files for all earlier calls of protect(). It blocks on the disk, and any
   // thread may call it. The owner must call it before each write of the store.
@@ -125,6 +126,8 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
 
  private:
   struct Core;
+  void revoke_resumes();
+
   std::shared_ptr<Core> core_;
 };
 

@@ -132,6 +132,11 @@ void remove_failed_revert(Session& session, virDomainPtr domain) {
                [&] { return virDomainUndefineFlags(defined.get(), kFlags); });
 }
 
+void mark_departed(DomainObservation& observation, DepartureKind kind) {
+  observation.external = ExternalMigration::departed;
+  observation.saved = kind != DepartureKind::migration;
+}
+
 // The state of a VM that has no active domain: `unknown` if a process has its UUID, else `absent`.
 Result<DomainDetails> without_domain(Session& session, VmId vm) {
   DomainDetails queried;
@@ -147,9 +152,10 @@ Result<DomainDetails> without_domain(Session& session, VmId vm) {
     }
     std::this_thread::sleep_for(kProcessPause);
   }
-  const auto departures = HookRecords(session.state_dir()).departures();
+  const auto departures = DepartureRecords(session.state_dir(), session.run_dir()).all();
   if (!departures) return departures.error();
-  if (departures.value().contains(vm)) queried.observation.external = ExternalMigration::departed;
+  if (departures.value().contains(vm))
+    mark_departed(queried.observation, departures.value().at(vm));
   if (queried.observation.state != DomainState::absent) return queried;
   const auto shutdowns = GuestShutdowns(session.run_dir()).all();
   if (!shutdowns) return shutdowns.error();
@@ -322,16 +328,16 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
   Status ended = add_ended_runs(session, agents, wanted, details);
   if (!ended) return ended;
   // Read after the domains: the hook writes a record before libvirt removes the domain.
-  const auto departures = HookRecords(session.state_dir()).departures();
+  const auto departures = DepartureRecords(session.state_dir(), session.run_dir()).all();
   if (!departures) return departures.error();
-  for (const VmId& vm : departures.value()) {
+  for (const auto& [vm, kind] : departures.value()) {
     if (!wanted.contains(vm)) continue;
     DomainObservation& observation = details[vm].observation;  // absent, if it is new
     if (observation.state != DomainState::absent && observation.state != DomainState::unknown) {
       continue;
     }
     observation.vm = vm;
-    observation.external = ExternalMigration::departed;
+    mark_departed(observation, kind);
   }
   const auto shutdowns = GuestShutdowns(session.run_dir()).all();
   if (!shutdowns) return shutdowns.error();
@@ -417,7 +423,7 @@ Result<DomainDetails> query_vm(Session& session, const AgentCache& agents, VmId 
 
 VmOperationEnded with_hook_records(const Session& session, VmOperationEnded ended) {
   if (ended.outcome == Outcome::unknown || ended.state != DomainState::absent) return ended;
-  const auto departures = HookRecords(session.state_dir()).departures();
+  const auto departures = DepartureRecords(session.state_dir(), session.run_dir()).all();
   auto saved = saved_devices(session.state_dir(), ended.vm);
   if (!departures || !saved) {
     ended.outcome = Outcome::unknown;

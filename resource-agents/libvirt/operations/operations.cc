@@ -188,7 +188,8 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
                                const DispatchStart& request, Clock::time_point deadline) {
   // A `departed` record describes an earlier run. If it stayed and this start failed, the VM would
   // appear to have been migrated away, and no node would start it until `clusterctl vm release`.
-  const Status cleared = HookRecords(session.state_dir()).remove_departure(request.vm);
+  const Status cleared =
+      DepartureRecords(session.state_dir(), session.run_dir()).remove(request.vm);
   const Status connected = session.ensure(deadline);
   if (!connected) {
     return {.op = request.op,

@@ -83,6 +83,7 @@ struct BenchHypervisor final : Hypervisor {
   void capture_firmware(const CaptureFirmware&) override {}
   void forget_firmware(const ForgetFirmware&) override {}
   void keep_devices(const KeepDevices&) override {}
+  void update_departure(const UpdateDeparture&) override {}
   void protect(VmId vm) override { guarded.insert(vm); }
   std::set<VmId> protected_vms() const override { return guarded; }
   std::set<VmId> guarded;

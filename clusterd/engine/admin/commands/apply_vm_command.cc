@@ -47,7 +47,7 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
       vm.commanded = DesiredState::unmanaged;
       break;
     case VmCommandKind::release:
-      vm.hold.reset();
+      release_hold(vm);
       vm.next_cause = Cause::restart_command;  // a recovery, so degraded mode applies
       vm.eligible_since = now;
       break;

@@ -44,7 +44,7 @@ void DomainCache::on(StepContext& context, const DomainQueried& event) {
   if (done.repeat) query(context, event.vm);
   store(context, event.vm,
         {found.state, found.agent, cause, done.generation, found.external, found.devices,
-         found.machine, found.core_flag});
+         found.machine, found.core_flag, found.saved});
 }
 
 void DomainCache::on(StepContext& context, const DomainsListed& event) {
@@ -73,7 +73,7 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
     const StopCause cause = cause_of_absence(domain, domains_[domain.vm].cause);
     store(context, domain.vm,
           {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices,
-           domain.machine, domain.core_flag});
+           domain.machine, domain.core_flag, domain.saved});
   }
   // A worker that was already connected may reply after libvirt has become unusable.
   const auto problem = connected_ ? event.facts.problem : facts_.problem;
@@ -164,6 +164,12 @@ void DomainCache::forget_saved_devices(const VmId& vm) {
   CachedDomain& domain = domains_.at(vm);
   if (domain.state == DomainState::absent) domain.devices.reset();
   if (domain.devices) domain.devices->saved = false;
+}
+
+void DomainCache::forget_departure(const VmId& vm) {
+  CachedDomain& domain = domains_.at(vm);
+  domain.external = ExternalMigration::none;
+  domain.saved = false;
 }
 
 void DomainCache::clear_migrated_stop_cause(const VmId& vm) {

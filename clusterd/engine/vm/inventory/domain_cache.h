@@ -24,9 +24,10 @@ struct CachedDomain {
   std::optional<ObservedDevices> devices{};
   std::string machine{};
   std::optional<CoreFlag> core_flag{};
+  bool saved = false;  // see DomainObservation
 
   CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices, s.machine,
-                  s.core_flag);
+                  s.core_flag, s.saved);
 };
 
 // A ListDomains request that has no reply yet.
@@ -68,6 +69,8 @@ class DomainCache {
   void set_quorum(const QuorumFacts& quorum, NodeId self);
   // Records that the saved devices of a cached VM are being deleted (KeepDevices).
   void forget_saved_devices(const VmId& vm);
+  // Records that the departure record of a cached VM is being removed (UpdateDeparture).
+  void forget_departure(const VmId& vm);
   // Forgets that the previous run of a VM ended by a migration.
   void clear_migrated_stop_cause(const VmId& vm);
 

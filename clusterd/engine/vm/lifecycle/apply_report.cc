@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/vm/constraints/cpu_features.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/offline_growth.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
@@ -30,6 +31,17 @@ void record_unexpected(ClusterState& state, VmId id, const VmState& vm, const No
   record(state, EventKind::vm_unexpected, host.node, id,
          found == DomainState::unknown ? notice::vm_process_found(vm.name, node)
                                        : notice::vm_adopted(vm.name, node));
+}
+
+// A saved VM is active on `node`. Only its source permits the restore that ends the hold. A run on
+// any other node makes the saved copy outdated.
+void follow_saved_vm(ClusterState& state, VmState& vm, NodeId node) {
+  if (is_saved_on(vm, node)) {
+    vm.hold.reset();
+  } else {
+    vm.hold->cause = HoldCause::migrated;
+  }
+  demand_durable(state);
 }
 
 Notice failure_reason(StopCause cause) {
@@ -57,7 +69,9 @@ std::optional<Notice> apply_absence(ClusterState& state, const NodeBoot& host, c
     // checked, because later starts on other nodes do not invalidate that record.
     const bool departed = body.external == ExternalMigration::departed;
     if (departed && was_lost_with(state, body.vm, vm, host.node)) {
-      place_hold(state, body.vm, vm, host.node, HoldCause::migrated);
+      // A saved copy must not resume after another run has changed the disks.
+      const bool resumable = body.saved && last_ran_on_lost_boot(vm, host.node);
+      place_hold(state, body.vm, vm, host.node, resumable ? HoldCause::saved : HoldCause::migrated);
     }
     return std::nullopt;
   }
@@ -66,7 +80,8 @@ std::optional<Notice> apply_absence(ClusterState& state, const NodeBoot& host, c
   if (vm.operation && takes_part(*vm.operation, host)) {
     return notice::operation_in_progress(vm.name);
   }
-  const bool held = hold_if_departed(state, body.vm, vm, host, body.external, body.cause);
+  const bool held =
+      hold_if_departed(state, body.vm, vm, host, body.external, body.cause, body.saved);
   const bool was_present = vm.holders.at(host).state != DomainState::absent;
   // A secondary would repeat what the guest has done itself.
   if (body.cause == StopCause::guest_shutdown || body.cause == StopCause::crashed) {
@@ -120,6 +135,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
     demand_durable(state);
   }
   if (is_active(body.state)) vm.awaiting.clear();
+  if (is_active(body.state) && vm.hold && vm.hold->cause == HoldCause::saved) {
+    follow_saved_vm(state, vm, host.node);
+  }
   if (!body.machine.empty()) vm.definition.machine = body.machine;
   if (body.core_flag) vm.definition.core_flag = *body.core_flag;
   ObservedState observed{body.state,  body.agent,         {},

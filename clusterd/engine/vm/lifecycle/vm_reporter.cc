@@ -59,6 +59,7 @@ void VmReporter::on_changed(const VmScope& vms) {
 }
 
 void VmReporter::reconcile(StepContext& context, bool may_accept_vms) {
+  departures_.reconcile(context, changed_);
   devices_.reconcile(context, changed_);
   if (!context.synced()) return;
   if (!dirty_ && (!resend_at_ || context.now() < *resend_at_)) {
@@ -129,6 +130,7 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
                                   const CachedDomain& domain) const {
   ReportVm report{vm.id, domain.generation, domain.state, domain.cause, domain.agent, {}, {}, {}};
   report.external = domain.external;
+  report.saved = domain.saved && state.feature_level >= 4;
   if (domain.state == DomainState::absent) return report;
   // The copies of a duplicate would overwrite each other's machine type without end.
   if (vm.state->holders.size() == 1 && domain.machine != vm.state->definition.machine) {

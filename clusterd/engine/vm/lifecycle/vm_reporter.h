@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
 #include "clusterd/engine/vm/health/health_monitor.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
+#include "clusterd/engine/vm/lifecycle/departure_tracker.h"
 
 namespace clusterd {
 
@@ -28,7 +29,7 @@ class VmReporter {
   // The inventory, with which the node begins to accept VMs, is completed only if `may_accept_vms`.
   void reconcile(StepContext& context, bool may_accept_vms = true);
 
-  CLUSTERD_FIELDS(s.dirty_, s.resend_at_, s.devices_, s.changed_, s.unsettled_);
+  CLUSTERD_FIELDS(s.dirty_, s.resend_at_, s.devices_, s.changed_, s.unsettled_, s.departures_);
 
  private:
   enum class Progress {
@@ -49,6 +50,7 @@ class VmReporter {
   const HealthMonitor& health_;
   FirmwareTracker& firmware_;
   DeviceTracker devices_{domains_};
+  DepartureTracker departures_{domains_};
   bool dirty_ = true;
   std::optional<Instant> resend_at_;
   VmScope changed_ = VmScope::all();

@@ -163,6 +163,35 @@ TEST_CASE("hold: the record of a fenced node counts during and after the recover
   CHECK_FALSE(lab.vm_state("web").hold);
 }
 
+TEST_CASE("hold: a late record of a save lets the VM resume only if it has not run since") {
+  Departures lab;
+  const bool recovered = GENERATE(false, true);
+  lab.dies("n1");
+  if (recovered) {
+    REQUIRE(lab.starts());
+    const OpId op = lab.vm_state("web").operation.value().id;
+    lab.must(VmOperationResult{op, lab.web, Outcome::done, DomainState::running}, n2);
+  }
+  lab.n1_returns();
+  lab.must(ReportVm{.vm = lab.web, .external = ExternalMigration::departed, .saved = true}, n1);
+  REQUIRE(lab.vm_state("web").hold);
+  CHECK(is_saved_on(lab.vm_state("web"), n1) == !recovered);
+}
+
+TEST_CASE("hold: a saved VM starts after its release only when its source has reported again") {
+  Departures lab;
+  lab.must(ReportVm{.vm = lab.web,
+                    .generation = lab.vm_state("web").generation,
+                    .external = ExternalMigration::departed,
+                    .saved = true},
+           n1);
+  CHECK(hold_reason(lab.state(), lab.vm_state("web")) == notice::hold_may_resume);
+  lab.must(VmCommandEntry{lab.web, VmCommandKind::release});
+  CHECK_FALSE(lab.starts());
+  lab.must(ReportAbsent{{lab.web}}, n1);
+  CHECK(lab.starts());
+}
+
 TEST_CASE("hold: the record that a dropped incoming copy leaves on its target places no hold") {
   Departures lab;
   const auto fails = [&](NodeId source) {

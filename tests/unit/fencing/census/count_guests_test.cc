@@ -86,7 +86,8 @@ TEST_CASE("census: a guest that may have left by an external migration counts") 
     host.domain("paused", "<job async='migration out' flags='0x1'/>");
   }
   SECTION("the hook has recorded it") {
-    REQUIRE(libvirt::HookRecords(host.paths.state_dir).add_departure(kWeb));
+    REQUIRE(libvirt::DepartureRecords(host.paths.state_dir, host.paths.run_dir)
+                .add(kWeb, libvirt::DepartureKind::migration));
   }
   CHECK(host.census() == Census{1});
 }

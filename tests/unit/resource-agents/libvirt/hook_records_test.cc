@@ -16,6 +16,7 @@ const VmId kVm{*Uuid::parse("11111111-2222-3333-4444-555555555555")};
 struct HookedHost {
   test::TemporaryFolder folder;
   libvirt::HookRecords records{folder.path};
+  libvirt::DepartureRecords departures{folder.path, folder.path + "/run"};
   FilePresence protection = FilePresence::present;
   std::string state = "state='running' reason='booted'";
 
@@ -23,9 +24,10 @@ struct HookedHost {
     std::ofstream(folder.path + "/g.xml") << "<domstatus " << state << ">" << job << "</domstatus>";
     const std::string xml = "<domain><uuid>" + kVm.str() + "</uuid>" + more + "</domain>";
     const GuardFiles files{[this](const Uuid&) { return protection; }, {}, {}};
-    return update_records({"g", operation, "end", xml}, files, records, folder.path);
+    return update_records({"g", operation, "end", xml}, files, records, departures,
+                          {folder.path, folder.path, folder.path});
   }
-  [[nodiscard]] bool departed() const { return records.departures().value().contains(kVm); }
+  [[nodiscard]] bool departed() const { return departures.all().value().contains(kVm); }
 };
 
 }  // namespace
@@ -42,7 +44,7 @@ TEST_CASE("hook records: only another program's outgoing migration is a departur
       {"<job async='migration out' phase='confirm3' flags='0x102'/>", true},     // virsh --p2p
       {"<job async='migration out' phase='confirm3' flags='0x9023'/>", true},    // with post-copy
       {"<job async='migration in' phase='prepare' flags='0x1'/>", false},
-      {"<job async='save' flags='0x0'/>", false},
+      {"<job async='dump' flags='0x0'/>", false},
       {"<job async='not invented yet' flags='0x1023'/>", true},
   }));
   CAPTURE(job);
@@ -65,6 +67,34 @@ TEST_CASE("hook records: a source that libvirt left paused without a job is a de
   host.state = "state='paused' reason='migration'";
   REQUIRE(host.call("stopped", job).ok());
   CHECK(host.departed() == external);
+}
+
+TEST_CASE("hook records: a save is a departure unless QEMU has ended before it was complete") {
+  const auto [log, complete] = GENERATE(table<std::string, bool>({
+      {"1: starting up x\n2: shutting down, reason=saved\nterminating on signal 15\n", true},
+      {"1: starting up x\n2: shutting down, reason=destroyed\n", false},
+      {"1: shutting down, reason=saved\n2: starting up x\n3: shutting down, reason=crashed\n",
+       false},
+      {"1: shutting down, reason=crashed\n2: starting up x\n", true},  // the disk was full
+      {"", true},
+  }));
+  CAPTURE(log);
+  HookedHost host;
+  std::ofstream(host.folder.path + "/g.log") << log;
+  REQUIRE(host.call("stopped", "<job async='save' flags='0x0'/>").ok());
+  CHECK(host.departed() == complete);
+  REQUIRE(host.call("prepare", "").ok());
+  CHECK_FALSE(host.departed());
+}
+
+TEST_CASE("hook records: only the record of a managed save ends with the boot") {
+  const bool managed = GENERATE(false, true);
+  HookedHost host;
+  if (managed) std::ofstream(host.folder.path + "/g.save") << "memory";
+  REQUIRE(host.call("stopped", "<job async='save' flags='0x0'/>").ok());
+  CHECK(host.departed());
+  const libvirt::DepartureRecords rebooted(host.folder.path, host.folder.path + "/next-run");
+  CHECK(rebooted.all().value().empty() == managed);
 }
 
 TEST_CASE("hook records: a domain outside the cluster leaves no departure record") {

@@ -54,6 +54,21 @@ struct World {
 
 }  // namespace
 
+TEST_CASE("hook: the permit of a saved domain admits its restore, and no migration") {
+  GuardFiles files{[](const Uuid&) { return FilePresence::present; },
+                   [](const Uuid&) { return std::optional<OpId>(); },
+                   {},
+                   [](const Uuid&) { return FilePresence::absent; }};
+  const auto permit = GENERATE(FilePresence::present, FilePresence::unreadable);
+  files.resume_permit = [&](const Uuid&) { return permit; };
+  const std::string xml = World::domain(kOurs);
+  for (const char* operation : {"restore", "prepare", "start"}) {
+    CHECK(decide({"g", operation, "begin", xml}, files).allowed ==
+          (permit == FilePresence::present));
+  }
+  CHECK_FALSE(decide({"g", "migrate", "begin", xml}, files).allowed);
+}
+
 TEST_CASE("hook: a protected domain runs only with a grant") {
   World world{{kOurs}, {}};
   for (const char* operation : {"prepare", "start", "migrate", "restore"}) {

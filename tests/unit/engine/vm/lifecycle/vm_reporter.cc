@@ -92,6 +92,42 @@ TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last c
   CHECK(only<KeepDevices>().stopped);
 }
 
+TEST_CASE_METHOD(ReporterBench, "departure tracker: a record stays until its hold is durable") {
+  domains.query(*this, web);
+  DomainQueried reply = reply_to<QueryDomain>(DomainState::absent);
+  reply.found->external = ExternalMigration::departed;
+  domains.on(*this, reply);
+  reporter.reconcile(*this);
+  CHECK(none<UpdateDeparture>());
+  cluster.must(only<ReportVm>(), n1);
+  all_durable = false;
+  next_step();
+  reporter.on_changed(VmScope(web));
+  reporter.reconcile(*this);
+  CHECK(none<UpdateDeparture>());
+  all_durable = true;
+  reporter.reconcile(*this);
+  CHECK(only<UpdateDeparture>().action == DepartureAction::forget);
+}
+
+TEST_CASE_METHOD(ReporterBench, "departure tracker: a release is reported after a new query") {
+  web_state().holders.clear();
+  web_state().hold = Hold{HoldCause::saved, n1, cluster_now()};
+  observe(domains, DomainState::absent);
+  reporter.reconcile(*this);
+  CHECK(only<UpdateDeparture>().action == DepartureAction::permit_resume);
+  cluster.must(VmCommandEntry{web, VmCommandKind::release});
+  next_step();
+  reporter.on_changed(VmScope(web));
+  reporter.reconcile(*this);
+  CHECK(only<UpdateDeparture>().action == DepartureAction::revoke_resume);
+  CHECK(none<ReportAbsent>());
+  domains.on(*this, reply_to<QueryDomain>(DomainState::absent));
+  reporter.mark_dirty();
+  reporter.reconcile(*this);
+  CHECK(only<ReportAbsent>().vms.contains(web));
+}
+
 TEST_CASE_METHOD(ReporterBench, "VM reporter: an unusable libvirt is reported before any listing") {
   cluster.state().view.voters.at(n1).inventory_done = false;
   domains.on(*this, HypervisorConnection{false, "refused"});
