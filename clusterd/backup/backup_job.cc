@@ -262,13 +262,16 @@ class BackupRun {
     EarlyEnd abandoned;
     while (!abandoned && !(reply = process.wait(kSupervisionInterval))) {
       if (capture_) abandoned = end_unless(capture_->renew_reserve(), BackupError::scratch_full);
+      if (capture_ && !abandoned) {
+        abandoned = end_unless(capture_->check_guest_stays(), BackupError::capture_failed);
+      }
       if (context_.cancelled()) abandoned = failed_job(BackupError::cancelled, "");
     }
     if (abandoned) {
       process.cancel();
-      // The guest would fill the file system while the mover exits. The caller repeats this until
-      // it succeeds.
-      if (abandoned->error == BackupError::scratch_full) {
+      // While the mover exits, the guest would fill the file system, or its migration would fail.
+      // The caller repeats this until it succeeds.
+      if (abandoned->error != BackupError::cancelled) {
         (void)block::end_capture(context_.session, context_.directory);
       }
       (void)process.wait(kMoverExitTimeout);

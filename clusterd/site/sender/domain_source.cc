@@ -304,8 +304,10 @@ class ActiveSource final : public DomainSource {
     auto disks = capture.connect();
     if (!disks) return disks.error();
     const ReadCheck::Scope checked(*order.check, [&] { return capture.check_scratch(); });
-    const Status packed =
-        pack(job, order, std::move(disks).value(), [&] { return capture.renew_reserve(); });
+    const Status packed = pack(job, order, std::move(disks).value(), [&] {
+      const Status space = capture.renew_reserve();
+      return space ? capture.check_guest_stays() : space;
+    });
     if (!packed) {
       // To the packer, a block that did not fit into the scratch file looks like a faulty disk.
       const Status space = capture.renew_reserve();

@@ -620,6 +620,15 @@ Status Capture::renew_reserve() {
   return ok_status();
 }
 
+Status Capture::check_guest_stays() const {
+  const std::string name = virDomainGetName(domain_.get());
+  auto leaves = libvirt::migrates_externally(name);
+  if (leaves && !leaves.value()) leaves = libvirt::is_being_saved(name);
+  if (!leaves) return leaves.error();
+  if (leaves.value()) return Error{"another program is migrating or saving the guest"};
+  return ok_status();
+}
+
 Status Capture::check_scratch() const {
   for (const Disk& disk : disks_) {
     if (Status written = disk.scratch->check_writeback(); !written) return written;

@@ -79,6 +79,9 @@ class Capture {
   // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
   // scratch space runs short, and the capture must then be ended at once.
   [[nodiscard]] Status renew_reserve();
+  // Call this together with renew_reserve(). Fails while another program migrates or saves the
+  // domain. QEMU can complete neither during a capture, so the capture must then be ended at once.
+  [[nodiscard]] Status check_guest_stays() const;
   // Call this before data that was read is used, also beside renew_reserve(). If it fails, the data
   // must not be used. Each failure is reported once.
   [[nodiscard]] Status check_scratch() const;
