@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <chrono>
 #include <cstdlib>
@@ -25,6 +26,15 @@ bool examine_file(const DiskImage& image, struct stat& status) {
   return ::fstat(file.get(), &status) == 0 && S_ISREG(status.st_mode);
 }
 
+// Between two daemons, nothing has watched the disk. A process id alone can repeat.
+std::string identify_process() {
+  static const std::uint64_t drawn = [] {
+    std::random_device random;
+    return std::uniform_int_distribution<std::uint64_t>()(random);
+  }();
+  return fmt::format("{} {}", ::getpid(), drawn);
+}
+
 // Returns a text that changes when this host writes to the disk.
 std::optional<std::string> describe_writes(const DiskImage& image) {
   if (image.path.empty()) return "";
@@ -36,14 +46,7 @@ std::optional<std::string> describe_writes(const DiskImage& image) {
                        status.st_mtim.tv_nsec);
   }
   // The kernel counts a write only when it leaves the cache.
-  if (!sync_image(image)) return std::nullopt;
-  constexpr std::size_t kWrittenSectors = 6;  // Documentation/block/stat.rst of Linux
-  constexpr std::size_t kDiscardedSectors = 13;
-  std::istringstream line(device->attribute("stat"));
-  const std::vector<std::string> counts(std::istream_iterator<std::string>(line), {});
-  if (counts.size() <= kDiscardedSectors) return std::nullopt;
-  return fmt::format("{} {} {}", device->directory().string(), counts[kWrittenSectors],
-                     counts[kDiscardedSectors]);
+  return sync_image(image) ? describe_device_writes(*device) : std::nullopt;
 }
 
 }  // namespace
@@ -63,17 +66,22 @@ const DiskChanges* proven_changes(const ChangeRecord& record, const DiskImage& i
   return version ? changes_until_stop(record, image.target, *version) : nullptr;
 }
 
+std::optional<std::string> describe_device_writes(const BlockDevice& device) {
+  constexpr std::size_t kWrittenSectors = 6;  // Documentation/block/stat.rst of Linux
+  constexpr std::size_t kDiscardedSectors = 13;
+  std::istringstream line(device.attribute("stat"));
+  const std::vector<std::string> counts(std::istream_iterator<std::string>(line), {});
+  if (counts.size() <= kDiscardedSectors) return std::nullopt;
+  return fmt::format("{} {} {}", device.directory().string(), counts[kWrittenSectors],
+                     counts[kDiscardedSectors]);
+}
+
 std::optional<DiskStamp> stamp_disk(const DiskImage& image, libvirt::Clock::time_point taken) {
-  // Between two daemons, nothing has watched the disk.
-  static const std::uint64_t process = [] {
-    std::random_device random;
-    return std::uniform_int_distribution<std::uint64_t>()(random);
-  }();
   const auto writes = describe_writes(image);
   if (!writes) return std::nullopt;
   const std::string location = image.path.empty() ? image.options.at("file").dump() : image.path;
   return DiskStamp{
-      digest_of(fmt::format("{} {} {} {}", process, image.driver(), location, *writes)),
+      digest_of(fmt::format("{} {} {} {}", identify_process(), image.driver(), location, *writes)),
       std::chrono::floor<Duration>(taken.time_since_epoch()).count()};
 }
 

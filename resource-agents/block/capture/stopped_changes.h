@@ -4,6 +4,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/change_record.h"
+#include "clusterd/os/block_devices.h"
 #include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::block {
@@ -14,6 +15,10 @@ namespace clusterd::block {
 
 // Like changes_until_stop(), for the current version of the image.
 [[nodiscard]] const DiskChanges* proven_changes(const ChangeRecord& record, const DiskImage& image);
+
+// Returns a text that changes when this host's kernel writes to the device or discards a part of
+// it. Returns nullopt if the kernel has no such counters.
+[[nodiscard]] std::optional<std::string> describe_device_writes(const BlockDevice& device);
 
 // Returns the stamp of a disk, with the time `taken`. Returns nullopt if its file or device cannot
 // be examined.

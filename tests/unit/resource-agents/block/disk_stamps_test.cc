@@ -1,4 +1,8 @@
 // The stamps with which a switchover uses the change record of a disk that proves nothing (D5).
+#include <sys/types.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include <chrono>
 #include <filesystem>
 #include <fstream>
@@ -7,6 +11,7 @@
 
 #include "clusterd/base/time.h"
 #include "clusterd/model/vm/change_record.h"
+#include "clusterd/os/block_devices.h"
 #include "resource-agents/block/capture/stopped_changes.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/libvirt/connection/session.h"
@@ -51,6 +56,30 @@ TEST_CASE("A disk stamp counts only for its own disk, and only for a switchover"
   CHECK(proven_changes(record, image) == nullptr);
   record.at("vda").stamp.reset();
   CHECK_FALSE(counts(record, image));
+}
+
+TEST_CASE("A disk stamp counts only in the process that has taken it") {
+  const DiskImage image = rbd_image("web");
+  const ChangeRecord record = record_of_stop(image);
+  const pid_t child = ::fork();
+  if (child == 0) ::_exit(counts(record, image) ? 1 : 0);
+  int status = -1;
+  REQUIRE(::waitpid(child, &status, 0) == child);
+  CHECK(status == 0);
+}
+
+TEST_CASE("A disk stamp shows the writes and discards of a device, but no reads or flushes") {
+  const test::TemporaryFolder folder;
+  const auto describe = [&](const char* counters) {
+    std::ofstream(folder.path + "/stat") << counters << "\n";
+    return describe_device_writes(BlockDevice(folder.path));
+  };
+  const auto before = describe("  10 0 80 1   5 0 40 1   0 2 2   1 0 8 0   3 1");
+  REQUIRE(before);
+  CHECK(describe("11 0 88 2   6 0 40 2   0 4 4   1 0 8 0   4 2") == before);
+  CHECK(describe("10 0 80 1   6 0 48 1   0 2 2   1 0 8 0   3 1") != before);
+  CHECK(describe("10 0 80 1   5 0 40 1   0 2 2   2 0 16 0   3 1") != before);
+  CHECK_FALSE(describe(""));
 }
 
 TEST_CASE("A disk stamp shows a write to an overlay, and its removal") {
