@@ -67,12 +67,12 @@ def bytes_read(options):
         return read
 
 
-def switch_over(sites, owner):
+def switch_over(sites, owner, disk):
     """Moves the plan from the site `owner` to the other one. Returns the downtime in seconds."""
     standby = sites.other(owner)
     sites.wait_owner(owner)
     sites.wait_protected(standby, DEADLINE)
-    Payload.write(sites, "vm1", 1024)
+    Payload.write(sites, "vm1", 1024, disk=disk)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         switchover = pool.submit(sites.require, owner, "switchover", PLAN)
         wait_until(lambda: not sites.running(owner), DEADLINE, "vm1 has stopped", 0.02)
@@ -83,19 +83,26 @@ def switch_over(sites, owner):
     return seconds
 
 
+def median_downtime(sites, mebibytes, disk="vda"):
+    """Moves the protected plan three times, each after a write to `disk`. Returns seconds."""
+    # A switchover would otherwise include the rest of the first copy.
+    redo = glob.glob(f"{sites.recovery.topology.directory}/journal/*/deltas/*[0-9]")
+    wait_until(lambda: not any(map(os.path.exists, redo)), DEADLINE, "the first copy is applied",
+               0.5)
+    samples = [switch_over(sites, owner, disk)
+               for owner in (sites.home, sites.recovery, sites.home)]
+    print(f"  {mebibytes} MiB:", ", ".join(f"{sample:.2f} s" for sample in samples), flush=True)
+    return statistics.median(samples)
+
+
 def downtime(options, mebibytes):
     with lab_with_disk(options, 1, mebibytes) as (home, path):
         sites = Sites.add_recovery_site(home, 1)
         sites.protect({"vm1": "n1"}, deadline=DEADLINE, history="10s")
-        # A switchover would otherwise include the rest of the first copy.
-        redo = glob.glob(f"{sites.recovery.topology.directory}/journal/*/deltas/*[0-9]")
-        wait_until(lambda: not any(map(os.path.exists, redo)), DEADLINE,
-                   "the first copy is applied", 0.5)
-        samples = [switch_over(sites, owner) for owner in (home, sites.recovery, home)]
-        print(f"  {mebibytes} MiB:", ", ".join(f"{sample:.2f} s" for sample in samples), flush=True)
+        seconds = median_downtime(sites, mebibytes)
         run(["cmp", f"--ignore-initial={MIB}", path, path.replace(*sites.shared_directories)],
             timeout=DEADLINE)
-        return statistics.median(samples)
+        return seconds
 
 
 def measure(options):
