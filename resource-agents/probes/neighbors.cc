@@ -5,6 +5,7 @@
 #include <libmnl/libmnl.h>
 #include <linux/neighbour.h>
 #include <linux/netlink.h>
+#include <linux/pkt_sched.h>
 #include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <sys/socket.h>
@@ -14,6 +15,7 @@
 #include <cerrno>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <optional>
 #include <span>
 #include <string>
@@ -29,19 +31,21 @@
 namespace clusterd::probes {
 namespace {
 
-// A request about one IP address, whose reply replaces it. `Header` is rtmsg or ndmsg.
+// A request, whose reply replaces it. `Header` is rtmsg, ndmsg or tcmsg.
 template <class Header>
 class RouteMessage {
  public:
+  RouteMessage(std::uint16_t type, std::uint16_t flags, const Header& fields)
+      : message_(mnl_nlmsg_put_header(buffer_.data())) {
+    message_->nlmsg_type = type;
+    message_->nlmsg_flags = static_cast<std::uint16_t>(NLM_F_REQUEST | flags);
+    *static_cast<Header*>(mnl_nlmsg_put_extra_header(message_, sizeof fields)) = fields;
+  }
   RouteMessage(std::uint16_t type, std::uint16_t flags, const Header& fields,
-               std::uint16_t attribute, const IpAddress& address) {
-    nlmsghdr* request = mnl_nlmsg_put_header(buffer_.data());
-    request->nlmsg_type = type;
-    request->nlmsg_flags = static_cast<std::uint16_t>(NLM_F_REQUEST | flags);
-    *static_cast<Header*>(mnl_nlmsg_put_extra_header(request, sizeof fields)) = fields;
+               std::uint16_t attribute, const IpAddress& address)
+      : RouteMessage(type, flags, fields) {
     const auto bytes = std::span(address.bytes).last(address.is_ipv4() ? 4 : 16);
-    mnl_attr_put(request, attribute, bytes.size(), bytes.data());
-    message_ = request;
+    mnl_attr_put(message_, attribute, bytes.size(), bytes.data());
   }
 
   // Returns 0 or an error number. The kernel has queued its reply when send() returns.
@@ -74,7 +78,7 @@ class RouteMessage {
 
  private:
   alignas(nlmsghdr) std::array<char, 4096> buffer_{};
-  const nlmsghdr* message_ = nullptr;
+  nlmsghdr* message_;
 };
 
 std::uint8_t family_of(const IpAddress& address) {
@@ -144,6 +148,25 @@ Result<std::string> resolve_neighbor(const DirectLink& link, const IpAddress& ad
   const std::span bytes(static_cast<const std::uint8_t*>(mnl_attr_get_payload(mac)),
                         std::size_t{mnl_attr_get_payload_len(mac)});
   return fmt::format("{:02x}", fmt::join(bytes, ":"));
+}
+
+Result<std::uint32_t> count_dropped_frames(const std::string& device) {
+  tcmsg fields{};
+  fields.tcm_ifindex = static_cast<int>(::if_nametoindex(device.c_str()));
+  if (fields.tcm_ifindex == 0) return system_error("cannot find " + device, errno);
+  fields.tcm_parent = TC_H_INGRESS;  // also that of `clsact`, which counts both directions
+  RouteMessage<tcmsg> queue(RTM_GETQDISC, NLM_F_ECHO, fields);
+  const int error = queue.exchange();
+  // For a queue that was removed again, the kernel gives one of the last two, or no reply.
+  if (error == ENOENT || error == EINVAL || error == EAGAIN) return 0U;
+  if (error != 0) return system_error("cannot query the filters of " + device, error);
+  const nlattr* attribute = queue.find(TCA_STATS);
+  tc_stats statistics{};
+  if (attribute == nullptr || mnl_attr_get_payload_len(attribute) < sizeof statistics) {
+    return Error{"the kernel has no statistics for the filters of " + device};
+  }
+  std::memcpy(&statistics, mnl_attr_get_payload(attribute), sizeof statistics);
+  return statistics.drops;
 }
 
 }  // namespace clusterd::probes

@@ -1,6 +1,7 @@
-// Queries of the kernel's routes and neighbors. None of them waits for the network.
+// Queries of the kernel's routes, neighbors and queues. None of them waits for the network.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 
@@ -19,5 +20,9 @@ namespace clusterd::probes {
 // differ. Fails without CAP_NET_ADMIN.
 [[nodiscard]] Result<std::string> resolve_neighbor(const DirectLink& link,
                                                    const IpAddress& address);
+
+// Returns how many frames the filters of tc have dropped on an interface, which is 0 if it has
+// none. The count wraps around. Fails if the kernel cannot be queried.
+[[nodiscard]] Result<std::uint32_t> count_dropped_frames(const std::string& device);
 
 }  // namespace clusterd::probes

@@ -178,6 +178,7 @@ void ProbeScheduler::begin(VmId vm, ResultGate::Serial serial, std::size_t index
     check.due = Clock::now() + Duration(prng_.between(1, check.interval.count()));
     return schedule(vm, *watch, index);
   }
+  if (check.probe && !check.dropped) check.dropped = dropped_frames(*watch);
   Attempt& attempt = check.attempt.emplace(Attempt{});
   attempt.low_priority = low_priority;
   attempt.id = next_attempt_++;
@@ -265,6 +266,21 @@ const Result<std::vector<libvirt::GuestInterface>>& ProbeScheduler::interfaces_o
     watch.interfaces_read = Clock::now();
   }
   return *watch.interfaces;
+}
+
+// Returns how many frames of a fault-tolerant guest this node has dropped, or nullopt if that is
+// not known.
+std::optional<std::uint32_t> ProbeScheduler::dropped_frames(Watch& watch) {
+  const auto& interfaces = interfaces_of(watch);
+  if (!interfaces) return std::nullopt;
+  std::uint32_t sum = 0;
+  for (const libvirt::GuestInterface& interface : interfaces.value()) {
+    if (!interface.is_ipv4_only || interface.device.empty()) continue;
+    const auto dropped = count_dropped_frames(interface.device);
+    if (!dropped) return std::nullopt;
+    sum += dropped.value();
+  }
+  return sum;
 }
 
 // An administrator who declares health.networks allows every address in them.
@@ -544,7 +560,13 @@ void ProbeScheduler::conclude(AttemptId id, ProbeResult result) {
   schedule(place.vm, watch, place.check);
   const bool fails =
       result.kind == ProbeResult::Kind::failed || result.kind == ProbeResult::Kind::timed_out;
-  if (fails && watch.rejected && check.probe && check.probe->kind == ProbeKind::script) {
+  const auto dropped = std::exchange(check.dropped, check.probe ? dropped_frames(watch) : 0U);
+  if (fails && dropped && check.dropped && dropped != check.dropped) {
+    // The guest is alive, and its reply may be among them. A restart would change nothing.
+    result = {ProbeResult::Kind::unknown,
+              "it fails while the guest sends frames that fault tolerance drops; use only IPv4 "
+              "without a VLAN tag"};
+  } else if (fails && watch.rejected && check.probe && check.probe->kind == ProbeKind::script) {
     // The script ran without CLUSTERD_ADDRESS, which may be the cause of its failure.
     result = {ProbeResult::Kind::unknown, watch.rejected->message()};
   } else if (fails && !uses_agent(check.probe)) {

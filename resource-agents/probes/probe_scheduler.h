@@ -68,6 +68,7 @@ class ProbeScheduler {
     std::optional<GuestIoCounters> output;  // read when the agent last failed; reset by a pass
     std::optional<std::string> heartbeat;   // the previous value
     ScriptRunner::Id script = 0;            // the latest run
+    std::optional<std::uint32_t> dropped;   // see dropped_frames(); when the last attempt ended
   };
   // The addresses for the reports. They do not affect which address is probed.
   struct TrackedAddresses {
@@ -118,6 +119,7 @@ class ProbeScheduler {
                  const AgentReply<GuestIoCounters>& reply);
   const Result<std::vector<libvirt::GuestInterface>>& interfaces_of(Watch& watch);
   [[nodiscard]] Result<AddressOwner> owner_of(Watch& watch, const IpAddress& address);
+  [[nodiscard]] std::optional<std::uint32_t> dropped_frames(Watch& watch);
   void await_neighbor(const Found& found);
   void choose_address(Watch& watch, const std::vector<std::string>& reported);
   const std::string& usable_address(Watch& watch);
