@@ -22,7 +22,6 @@
 #include "clusterd/engine/data/sites/assignment.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
 #include "clusterd/engine/kernel/guest_evidence.h"
-#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/cluster/device_identity.h"
@@ -142,7 +141,8 @@ void DigestMap::learn_position(const ClusterState& original, const ClusterState&
   learn(parse_digest(new_point_id(original), 16), parse_digest(new_point_id(redacted), 16));
   learn(digest_of_hosts(host_uuids(original)), digest_of_hosts(host_uuids(redacted)));
   for (const auto& [name, plan] : original.config.recovery_plans) {
-    if (plan.received || !owns_plan(original, name) || !owns_plan(redacted, name)) continue;
+    // The other site's status keeps this digest while that site owns the plan.
+    if (plan.received || !redacted.config.recovery_plans.contains(name)) continue;
     learn(offer_digest(original, name), offer_digest(redacted, name));
   }
 }

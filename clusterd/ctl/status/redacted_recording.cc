@@ -2,6 +2,7 @@
 // side by side for that: one on the original inputs, and one on the redacted ones.
 #include "clusterd/ctl/status/redacted_recording.h"
 
+#include <algorithm>
 #include <memory>
 
 #include "clusterd/base/result.h"
@@ -122,17 +123,10 @@ std::optional<std::string> SegmentRedactor::redact(const std::string& file,
   return std::nullopt;
 }
 
-}  // namespace
-
-RedactedRecording redact_recording(const std::map<std::string, std::string>& segments,
-                                   std::string_view product) {
-  // Each segment is parsed twice, because it is much larger in memory than on disk.
-  Redactor redactor;
-  for (const auto& [file, bytes] : segments) {
-    const auto parsed = parse_segment(bytes);
-    if (const auto* segment = std::get_if<Segment>(&parsed)) redactor.learn(*segment);
-  }
-  RedactedRecording result{.secrets = redactor.finish_learning()};
+RedactedRecording redact_segments(Redactor& redactor,
+                                  const std::map<std::string, std::string>& segments,
+                                  std::string_view product) {
+  RedactedRecording result;
   SegmentRedactor segment_redactor(redactor, result.problems);
   for (const auto& [file, bytes] : segments) {
     const auto parsed = parse_segment(bytes);
@@ -146,6 +140,28 @@ RedactedRecording redact_recording(const std::map<std::string, std::string>& seg
       result.segments[file] = std::move(*redacted);
     }
   }
+  return result;
+}
+
+}  // namespace
+
+RedactedRecording redact_recording(const std::map<std::string, std::string>& segments,
+                                   std::string_view product) {
+  // Each segment is parsed again for each pass, because it is much larger in memory than on disk.
+  Redactor redactor;
+  for (const auto& [file, bytes] : segments) {
+    const auto parsed = parse_segment(bytes);
+    if (const auto* segment = std::get_if<Segment>(&parsed)) redactor.learn(*segment);
+  }
+  std::set<std::string> secrets = redactor.finish_learning();
+  RedactedRecording result = redact_segments(redactor, segments, product);
+  // A digest gets a serial number if the recording has it before the engine computes it, as when a
+  // change is undone. The first pass has learned its true replacement.
+  const auto differs = [](const Notice& one) { return one == notice::ctl_bundle_replay_differs; };
+  if (std::ranges::any_of(result.problems, differs)) {
+    result = redact_segments(redactor, segments, product);
+  }
+  result.secrets = std::move(secrets);
   return result;
 }
 

@@ -396,10 +396,9 @@ TEST_CASE("redaction: random runs keep their decisions, and lose the digests of 
       const ctl::RedactedRecording recording = redacted(part);
       INFO("from segment " << from - segments.begin() << ": "
                            << (recording.problems.empty() ? "" : render(recording.problems[0])));
-      // With a second site, a replay from a later checkpoint can differ. The bundle must report it.
-      CHECK((recording.problems.empty() || (options.sites == 2 && from != segments.begin())));
+      CHECK(recording.problems.empty());
       CHECK(recording.segments.size() == part.size());
-      CHECK(replay(files_of(recording), {}).equal() == recording.problems.empty());
+      CHECK(replay(files_of(recording), {}).equal());
       CHECK(std::ranges::none_of(recording.segments, [&](const auto& segment) {
         return digests.occur_in(segment.second);
       }));
