@@ -6,7 +6,9 @@
 #include <thread>
 #include <utility>
 
+#include "clusterd/model/api/permission.h"
 #include "clusterd/notices/runtime.h"
+#include "clusterd/runtime/query_digests.h"
 #include "clusterd/runtime/read_requests.h"
 
 namespace clusterd {
@@ -168,8 +170,13 @@ ControlReply StateCache::serve(const ControlRequest& request, const Reading* rea
   if (reading == nullptr) return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
   const bool is_review = std::holds_alternative<ApplyConfiguration>(request);
   const std::shared_ptr<ScratchState> scratch = is_review ? keep_scratch() : nullptr;
-  return serve_query(request, *reading->state, reading->local, reading->now, reserve_,
-                     archive_.get(), scratch.get());
+  ControlReply reply = serve_query(request, *reading->state, reading->local, reading->now, reserve_,
+                                   archive_.get(), scratch.get());
+  if (classify(request).needs == Role::reader) {
+    hide_query_digests(reply.payload);
+    hide_query_digests(reply.notices);
+  }
+  return reply;
 }
 
 // Between reviews, only their timers own the scratch state. It is freed when the last one expires.

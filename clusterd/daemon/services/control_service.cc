@@ -9,6 +9,7 @@
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/runtime/query_digests.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
@@ -72,10 +73,11 @@ void ControlService::reply(ClientId client, const ControlReply& reply) {
   std::unique_lock<std::mutex> lock(mutex_);
   const auto mark = outdated_marks_.extract(client);
   lock.unlock();
-  if (!mark) return deliver(client, reply);
-  ControlReply marked = reply;
-  marked.notices.push_back(mark.mapped());
-  deliver(client, marked);
+  if (!mark && reply.notices.empty()) return deliver(client, reply);
+  ControlReply shown = reply;
+  hide_query_digests(shown.notices);  // an operator's command may be rejected because of a disk
+  if (mark) shown.notices.push_back(mark.mapped());
+  deliver(client, shown);
 }
 
 void ControlService::deliver(ClientId client, const ControlReply& reply) {

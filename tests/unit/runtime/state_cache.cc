@@ -8,11 +8,15 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/codec/json_report.h"
+#include "clusterd/domain/domain.h"
 #include "clusterd/model/api/storage_report.h"
+#include "clusterd/model/vm/need_notice.h"
+#include "clusterd/runtime/query_digests.h"
 #include "clusterd/runtime/query_worker.h"
 #include "clusterd/runtime/read_requests.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/domain_text.h"
 
 namespace state_cache_test {
 
@@ -230,6 +234,40 @@ TEST_CASE("query worker: only an administrator receives the digest of a volume's
   worker.submit(ClientId(1), 1000, GetStorage{.binary = true});
   const StorageReport report = from_bytes<StorageReport>(payload.get()).value();
   CHECK(report.volumes.at(0).record.pristine.has_value() == (role == Role::administrator));
+}
+
+TEST_CASE("state cache: no reader gets the digest of the query in a disk's URL") {
+  const std::string source =
+      "<source protocol='https' name='a' query='token=1234'>"
+      "<host name='store'/></source><readonly/>";
+  const Devices devices =
+      domain::read(domain_text('a', disk_text("network", source))).facts.devices;
+  ClusterBuilder cluster;
+  ClusterState& state = cluster.node("n1").node("n2").vm("a", {.on = "n1"}).state();
+  VmDeclaration declared = state.config.vms.at("a");
+  declared.domain.devices = devices;
+  state.config.vms.insert_or_assign("a", declared);
+  VmReadiness& readiness = state.vms.at(declared.domain.uuid).readiness;
+  readiness.needs = Digest(1);
+  const Need& need = *devices.at("disk/vda").needs.begin();
+  readiness.unready.insert_or_assign(cluster.node_id("n2"),
+                                     NeedProblems{{key_of(need), CheckCause::unreachable}});
+  const std::string digest = std::to_string(digest_of(std::string("token=1234")).value);
+  ReserveWatch reserve;
+  const RunningLoop running;
+  StateCache cache(*running.loop,
+                   [&] { return StateCache::Source{state, synced_view(), state.time}; });
+  const GetStatus request{GENERATE(false, true)};
+  REQUIRE_THAT(serve_query(request, state, synced_view(), state.time, reserve).payload,
+               Catch::Contains(digest));
+  const std::string payload = cache.query(request).payload;
+  CHECK_THAT(payload, !Catch::Contains(digest) && Catch::Contains("https:a?**"));
+  CHECK((request.binary ? from_bytes<StatusReport>(payload).has_value()
+                        : nlohmann::json::accept(payload)));
+
+  std::vector<Notice> notices{describe_need(need, CheckCause::unreachable, "", "a")};
+  hide_query_digests(notices);
+  CHECK_THAT(to_bytes(notices), !Catch::Contains(digest) && Catch::Contains("https:a?**"));
 }
 
 }  // namespace state_cache_test
