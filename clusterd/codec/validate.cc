@@ -326,6 +326,8 @@ class Validator {
     at_most(q.images.size(), kMaxAskedImages, "images");
     at_most(q.storages.size(), kMaxStoragePools, "storages");
     at_most(q.devices.size(), kMaxAskedDevices, "devices");
+    at_most(q.addresses.size(), kMaxAskedAddresses, "addresses");
+    at_most(q.kg_files.size(), kMaxAskedKeys, "kg_files");
   }
   void rules(const DeviceAnswer& a) { text(a.use, kDeviceDetailLimit); }
   void rules(const DeviceGuard& g) {

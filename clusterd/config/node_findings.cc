@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/config/device_findings.h"
+#include "clusterd/config/exposure_findings.h"
 #include "clusterd/config/image_findings.h"
 #include "clusterd/config/nat_networks.h"
 #include "clusterd/config/new_needs.h"
@@ -252,6 +253,7 @@ Questions node_questions(const ApplyConfiguration& request, const Configuration&
     }
   }
   questions.devices = device_questions(stored, next);
+  add_exposure_questions(stored, next, questions);
   return questions;
 }
 
@@ -270,6 +272,7 @@ NodeFindings node_findings(const ApplyConfiguration& request, const Configuratio
   const auto uses_nat = [&](const std::string& network) { return answered_nat(facts, network); };
   for (const auto& [name, own] : needs) append(check_nat_networks(request.upsert, name, uses_nat));
   append(device_findings(stored, next, facts, restores));
+  append(exposure_findings(stored, next, facts, restores));
   append(image_findings(next, orders, kept, facts));
   return result;
 }

@@ -35,6 +35,7 @@
 #include "clusterd/daemon/monitors/link_guard.h"
 #include "clusterd/daemon/monitors/mirror_guard.h"
 #include "clusterd/daemon/monitors/port_watch.h"
+#include "clusterd/daemon/monitors/secret_watch.h"
 #include "clusterd/daemon/monitors/sensor_watch.h"
 #include "clusterd/daemon/monitors/space_watch.h"
 #include "clusterd/daemon/monitors/split_rank.h"
@@ -178,6 +179,7 @@ class Daemon {
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<SensorWatch> sensors_;
   std::unique_ptr<MirrorGuard> mirror_guard_;
+  std::unique_ptr<SecretWatch> secrets_;
   std::unique_ptr<SpaceWatch> space_;
   std::unique_ptr<CorosyncLink> corosync_;  // null on a satellite
   std::unique_ptr<LinkGuard> link_guard_;   // also null if link_probe_port is 0, or if unwritable_
@@ -268,6 +270,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   if (versions_->alarm()) local.alarms.push_back(*versions_->alarm());
   if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
   if (mirror_guard_->alarm()) local.alarms.push_back(*mirror_guard_->alarm());
+  local.alarms.insert(local.alarms.end(), secrets_->alarms().begin(), secrets_->alarms().end());
   if (space_ && space_->alarm()) local.alarms.push_back(*space_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     const std::string name = node_name(driver_->controller().state(), local.node);
@@ -599,6 +602,10 @@ Status Daemon::make_driver(const NodeIdentity& self) {
         if (mirror_guard_->alarm()) log(qb::LogLevel::warning, render(mirror_guard_->alarm()));
         wake();
       });
+  secrets_ = std::make_unique<SecretWatch>(loop_, driver_->controller(), [this] {
+    for (const Notice& alarm : secrets_->alarms()) log(qb::LogLevel::warning, render(alarm));
+    wake();
+  });
   if (self.kind == NodeKind::voter) join_group(self.node);
   return ok_status();
 }

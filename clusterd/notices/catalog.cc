@@ -48,6 +48,7 @@ struct Registration {
 #include "clusterd/notices/disks.h"
 #include "clusterd/notices/drill.h"
 #include "clusterd/notices/fault_tolerance.h"
+#include "clusterd/notices/fence_exposure.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/guest.h"

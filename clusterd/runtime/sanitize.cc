@@ -65,6 +65,14 @@ void sanitize(std::optional<DeviceGuard>& guard) {
 
 // A truncated list would wrongly indicate that the other volumes do not exist.
 void sanitize(Answers& answers) {
+  const auto is_unprintable = [](const std::string& name) {
+    return name != sanitize_line(name, limits::kName);
+  };
+  for (auto& [address, link] : answers.links) {
+    for (auto* names : {&link.devices, &link.bridge_networks, &link.macvtap_networks}) {
+      std::erase_if(*names, is_unprintable);
+    }
+  }
   for (auto& [name, device] : answers.devices) {
     device.use = sanitize_line(device.use, kDeviceDetailLimit);
   }

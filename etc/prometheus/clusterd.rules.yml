@@ -228,6 +228,13 @@ groups:
           summary: "{{ $value }} node(s) cannot reach fence device {{ $labels.device }} of {{ $labels.node }}"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdfencedeviceunreachable
 
+      - alert: ClusterdFenceSecretExposed
+        expr: clusterd:alarm{runbook="FenceSecretExposed"}
+        for: 5m
+        annotations:
+          summary: "Local users can read the secret of fence device {{ $labels.device }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdfencesecretexposed
+
       - alert: ClusterdNodeUnfenceable
         expr: clusterd:alarm{runbook="NodeUnfenceable"}
         for: 5m

@@ -7,9 +7,11 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/domain.h"
+#include "fencing/agent/kg_file.h"
 #include "resource-agents/drbd/volume.h"
 #include "resource-agents/volumes/host_use.h"
 #include "resource-agents/volumes/image_check.h"
+#include "resource-agents/volumes/link_answers.h"
 #include "resource-agents/volumes/stores.h"
 
 namespace clusterd::volumes {
@@ -90,6 +92,10 @@ Answers inspect_host(block::JobRunner& runner, libvirt::Session& session,
   const auto mounted = questions.devices.empty() ? MountedDevices{} : read_mounted_devices();
   for (const std::string& name : questions.devices) {
     answers.devices[name] = examine_device(name, mounted);
+  }
+  answers.links = find_links(session, questions.addresses);
+  for (const std::string& path : questions.kg_files) {
+    if (const auto input = agent::examine_kg_file(path)) answers.kg_files[path] = *input;
   }
   if (!questions.domains.empty()) {
     answers.has_all_domains = find_named_domains(session, questions.domains, answers.domains);

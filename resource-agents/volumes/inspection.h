@@ -1,4 +1,5 @@
-// Answers the questions about this host's storage and domains (R44). Every call can block.
+// Answers the questions about this host's storage, domains, networks and keys (R44). Every call can
+// block.
 #pragma once
 
 #include "clusterd/model/api/inquiry.h"
@@ -6,8 +7,8 @@
 
 namespace clusterd::volumes {
 
-// Answers those about images, storages and domains, and changes nothing. A question that cannot be
-// examined gets no answer, or one with the cause.
+// Answers all except those about needs, and changes nothing. A question that cannot be examined
+// gets no answer, or one with the cause.
 [[nodiscard]] Answers inspect_host(block::JobRunner& runner, libvirt::Session& session,
                                    const Questions& questions);
 

@@ -191,6 +191,8 @@ LAYERS = {
     "resource-agents/block/nbd": Layer(["clusterd/base"], ["libnbd.h"], system=True),
     "resource-agents/volumes": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                              "resource-agents/block", "resource-agents/disks",
+                                             "fencing/agent/kg_file.h",
+                                             "resource-agents/probes/neighbors.h",
                                              "resource-agents/drbd/programs.h",
                                              "resource-agents/drbd/volume.h",
                                              "resource-agents/libvirt/connection/session.h",

@@ -30,6 +30,8 @@ inline constexpr std::size_t kMaxAskedNeeds = 4096;
 inline constexpr std::size_t kMaxAskedDefinitions = 32;  // libvirt validates 10 to 25 in a second
 inline constexpr std::size_t kMaxAskedImages = 64;
 inline constexpr std::size_t kMaxAskedDevices = 2048;
+inline constexpr std::size_t kMaxAskedAddresses = 256;
+inline constexpr std::size_t kMaxAskedKeys = 1024;
 inline constexpr std::size_t kMaxFoundVolumes = 40000;  // in one StorageAnswer
 inline constexpr std::size_t kMaxOpenInquiries = 64;    // of the clients of one node
 
@@ -59,13 +61,16 @@ struct Questions {
   std::map<std::string, StorageQuestion> storages{};  // by name
   std::set<std::string> domains{};                    // does libvirt have a domain of this name?
   std::set<std::string> devices{};  // the paths of block devices, and the names of volume groups
+  std::set<std::string> addresses{};  // of mirrors: how is the node attached to their networks?
+  std::set<std::string> kg_files{};   // the paths of IPMI keys
 
   [[nodiscard]] bool empty() const {
     return needs.empty() && definitions.empty() && images.empty() && storages.empty() &&
-           domains.empty() && devices.empty();
+           domains.empty() && devices.empty() && addresses.empty() && kg_files.empty();
   }
 
-  CLUSTERD_FIELDS(s.needs, s.definitions, s.images, s.storages, s.domains, s.devices);
+  CLUSTERD_FIELDS(s.needs, s.definitions, s.images, s.storages, s.domains, s.devices, s.addresses,
+                  s.kg_files);
 };
 
 struct NeedAnswer {
@@ -114,6 +119,27 @@ struct DeviceAnswer {
   friend bool operator==(const DeviceAnswer&, const DeviceAnswer&) = default;
 };
 
+// How a node is attached, without a router, to the network of an address.
+struct LinkAnswer {
+  std::set<std::string> devices{};           // the interface of the route, and those below it
+  bool is_bridged = false;                   // one of them is a Linux bridge
+  std::set<std::string> bridge_networks{};   // the libvirt networks whose bridge is one of them
+  std::set<std::string> macvtap_networks{};  // those that put macvtap devices on one of them
+
+  CLUSTERD_FIELDS(s.devices, s.is_bridged, s.bridge_networks, s.macvtap_networks);
+  friend bool operator==(const LinkAnswer&, const LinkAnswer&) = default;
+};
+
+// How ipmitool can receive an IPMI key without showing it in its arguments.
+enum class KgInput : std::uint8_t {
+  any,
+  environment,  // it has a line feed, which would end it at the prompt
+  none,         // it has an inner zero byte
+};
+constexpr KgInput enum_last(KgInput) {
+  return KgInput::none;
+}
+
 // The answers of one node. A question without an entry has not been checked.
 struct Answers {
   std::map<Digest, NeedAnswer> needs{};
@@ -122,8 +148,11 @@ struct Answers {
   std::map<std::string, FoundDomain> domains{};  // only those that exist
   bool has_all_domains = false;                  // the other names are known not to exist
   std::map<std::string, DeviceAnswer> devices{};
+  std::map<std::string, LinkAnswer> links{};  // only for the addresses that have one
+  std::map<std::string, KgInput> kg_files{};
 
-  CLUSTERD_FIELDS(s.needs, s.images, s.storages, s.domains, s.has_all_domains, s.devices);
+  CLUSTERD_FIELDS(s.needs, s.images, s.storages, s.domains, s.has_all_domains, s.devices, s.links,
+                  s.kg_files);
   friend bool operator==(const Answers&, const Answers&) = default;
 };
 
@@ -174,7 +203,7 @@ struct ShareAnswers {
 
 // ---- The request to the port Volumes, and its event ----
 
-// Has one image, one storage, the domains or the devices.
+// Has one image, one storage, the domains, the devices, the addresses or the keys.
 struct Inspect {
   std::uint64_t id = 0;
   Questions questions{};

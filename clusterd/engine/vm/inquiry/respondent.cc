@@ -53,6 +53,13 @@ void Respondent::on_applied(StepContext& context, Incarnation asker, const PutQu
   if (!questions.devices.empty()) {
     response.inspections[++last_id_] = {"/dev", {.devices = questions.devices}};
   }
+  if (!questions.addresses.empty()) {
+    response.inspections[++last_id_] = {"/sys/class/net", {.addresses = questions.addresses}};
+  }
+  if (!questions.kg_files.empty()) {
+    response.inspections[++last_id_] = {*questions.kg_files.begin(),
+                                        {.kg_files = questions.kg_files}};
+  }
   for (const auto& [name, storage] : questions.storages) {
     const auto& mirrors = storage.pool.mirrors;
     if (mirrors && std::ranges::count(mirrors->nodes, node_name(state, context.self().node)) == 0) {
@@ -93,6 +100,8 @@ void Respondent::on(const StepContext& context, const Inspected& event) {
     answers.storages.merge(found.storages);
     answers.domains.merge(found.domains);
     answers.devices.merge(found.devices);
+    answers.links.merge(found.links);
+    answers.kg_files.merge(found.kg_files);
     answers.has_all_domains = answers.has_all_domains || found.has_all_domains;
   }
 }
