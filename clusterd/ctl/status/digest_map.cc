@@ -64,6 +64,14 @@ Digest spelled_digest(std::string_view before, std::string_view word) {
   return parse_digest(word, 16);
 }
 
+// An added replica disk is named /DIRECTORY/VM-ID-TERM. Its DiskId covers no secret, and the engine
+// derives another one from that path.
+bool is_id_in_replica_path(std::string_view before, std::string_view after) {
+  if (!before.ends_with('-') || after.size() < 2 || after[0] != '-') return false;
+  const std::size_t last = before.find_last_of("/ ");
+  return last != std::string_view::npos && before[last] == '/' && is_decimal(after.substr(1, 1));
+}
+
 std::set<Need> ordered_needs(const Needs& needs) {
   std::set<Need> ordered;
   for (const auto& [key, need] : needs) ordered.insert(need);
@@ -90,7 +98,9 @@ std::string replace_digests_in(
     while (at < text.size() && is_alphanumeric(text[at])) ++at;
     const std::string_view word = text.substr(start, at - start);
     const Digest digest = spelled_digest(text.substr(0, start), word);
-    if (digest == Digest{}) continue;
+    if (digest == Digest{} || is_id_in_replica_path(text.substr(0, start), text.substr(at))) {
+      continue;
+    }
     result.append(text.substr(copied, start - copied)).append(replace(digest, word));
     copied = at;
   }

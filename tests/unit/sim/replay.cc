@@ -412,7 +412,8 @@ TEST_CASE("redaction: a log or a document loses its digests, and keeps its numbe
   CHECK(ctl::hide_digests_in("https:cd.iso?12345678901234567890@x, vm1.0123456789abcdef") ==
         "https:cd.iso?[hidden]@x, vm1.[hidden]");
   for (const char* kept : {R"({"size": 1234567890123456,"load":[1.234567890123456e-05]})",
-                           "wwn-0x5000c500a1b2c3d4", "0123456789abcdef0123456789abcdef"}) {
+                           "wwn-0x5000c500a1b2c3d4", "0123456789abcdef0123456789abcdef",
+                           "/srv/vm3-3daa99c86d2fec07-1.qcow2"}) {
     CHECK(ctl::hide_digests_in(kept) == kept);
   }
 }
