@@ -10,6 +10,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/safe_file.h"
 #include "resource-agents/block/copy/test_checks.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/libvirt/connection/secrets.h"
@@ -194,14 +195,15 @@ void BootTest::try_to_start(std::size_t index) {
 // Creates the paused domain. No guest code has run when this fails.
 Status BootTest::create(Copy& copy, const CopySource& source) {
   if (Status removed = try_to_remove(copy.identity); !removed) return removed;
-  const TestCopyPlan plan{copy.identity.name,
-                          copy.identity.uuid,
-                          context_.options.virt_type,
-                          source.disks,
-                          context_.directory + "/nvram-" + copy.identity.tag,
-                          "cdt" + copy.identity.tag + "-",
-                          copy.vm.xml,
-                          source.passphrase.empty() ? "" : copy.identity.uuid.str()};
+  const TestCopyPlan plan{
+      copy.identity.name,
+      copy.identity.uuid,
+      context_.options.virt_type,
+      source.disks,
+      libvirt::helper_variables(context_.options.firmware.nvram_dir, copy.identity.uuid),
+      "cdt" + copy.identity.tag + "-",
+      copy.vm.xml,
+      source.passphrase.empty() ? "" : copy.identity.uuid.str()};
   auto made = make_test_copy(source.xml, plan);
   if (!made) return made.error();
   copy.devices = std::move(made).value();
@@ -277,7 +279,9 @@ Status BootTest::remove(Copy& copy) {
   std::error_code error;
   std::filesystem::remove_all(context_.options.firmware.swtpm_dir + "/" + copy.identity.uuid.str(),
                               error);
-  return error ? Error{"cannot remove the copy's TPM state: " + error.message()} : ok_status();
+  if (error) return Error{"cannot remove the copy's TPM state: " + error.message()};
+  return remove_file(
+      libvirt::helper_variables(context_.options.firmware.nvram_dir, copy.identity.uuid));
 }
 
 // Removes the copy, or one that an earlier test of this VM has failed to remove.

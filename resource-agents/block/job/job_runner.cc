@@ -127,7 +127,10 @@ std::optional<std::vector<std::string>> JobRunner::clean_up(libvirt::Session& se
     if (!directories) return directories.error();
     if (directories.value().empty()) return ok_status();
     Status outcome = session.ensure(libvirt::Clock::now() + kCleanupConnectTimeout);
-    if (outcome) outcome = libvirt::remove_helper_domains(session, options_.firmware.swtpm_dir);
+    if (outcome) {
+      outcome = libvirt::remove_helper_domains(session, options_.firmware.swtpm_dir,
+                                               options_.firmware.nvram_dir);
+    }
     if (!outcome) return outcome;
     for (const std::string& directory : directories.value()) {
       const std::string note = note_of_job(directory);

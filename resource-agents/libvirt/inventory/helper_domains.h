@@ -24,12 +24,17 @@ struct HelperIdentity {
 // Returns true if both the UUID and the name have the form of new_helper_identity().
 [[nodiscard]] bool is_helper_domain(VmId uuid, const std::string& name);
 
+// Returns the file of a helper domain's UEFI variables. They are in the clear, so they stay in
+// libvirt's local directory `nvram_dir`, like those of a VM.
+[[nodiscard]] std::string helper_variables(const std::string& nvram_dir, VmId uuid);
+
 // Destroys the domain, and succeeds if it does not exist. Precondition: `session` is connected.
 [[nodiscard]] Status remove_helper_domain(Session& session, VmId uuid);
 
 // Destroys all helper domains. libvirt does that by itself when their connection closes, unless
-// libvirtd was restarted meanwhile. Also removes the TPM state that a power loss has left in
-// `swtpm_dir`. Precondition: `session` is connected, and no job is running.
-[[nodiscard]] Status remove_helper_domains(Session& session, const std::string& swtpm_dir);
+// libvirtd was restarted meanwhile. Also removes the TPM state and the UEFI variables that a
+// crash has left. Precondition: `session` is connected, and no job is running.
+[[nodiscard]] Status remove_helper_domains(Session& session, const std::string& swtpm_dir,
+                                           const std::string& nvram_dir);
 
 }  // namespace clusterd::libvirt
