@@ -112,8 +112,12 @@ clusterd_layer(audit clusterd/audit DEPENDS ${edge} codec config domain os adapt
 # The hook must not call libvirt, so it links only this part of the adapter.
 clusterd_layer(libvirt_files resource-agents/libvirt/files DEPENDS base model domain os
   LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
-clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE EXCLUDE files/*.cc hook/*.cc
-  DEPENDS ${edge} os domain libvirt_files
+# clusterd-heartbeat links only this part.
+clusterd_layer(libvirt_firmware resource-agents/libvirt/firmware DEPENDS base model os
+  LIBS PkgConfig::gnutls ZLIB::ZLIB)
+clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE
+  EXCLUDE files/*.cc firmware/*.cc hook/*.cc
+  DEPENDS ${edge} os domain libvirt_files libvirt_firmware
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
        PkgConfig::gnutls ZLIB::ZLIB nlohmann_json::nlohmann_json)
 # The probes include two headers of resource-agents/libvirt, but link nothing from that folder.
@@ -140,6 +144,8 @@ clusterd_layer(fencing_census fencing/census DEPENDS ${edge} os adapters_corosyn
   LIBS PkgConfig::pugixml Threads::Threads)
 clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os os_helper
   LIBS PkgConfig::gnutls Threads::Threads)
+clusterd_layer(agent_firmware resource-agents/firmware
+  DEPENDS ${edge} os adapters_corosync fencing_storage libvirt_firmware LIBS Threads::Threads)
 
 # This layer uses the secret files and the redaction of fencing/agent.
 clusterd_layer(agent_ocf resource-agents/ocf
@@ -232,7 +238,7 @@ clusterd_layer(daemon clusterd/daemon RECURSIVE
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           adapters_console adapters_credentials adapters_satellites backup site
-          site_link agent_colo agent_nfs
+          site_link agent_colo agent_firmware agent_nfs
           agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
           fencing_agent fencing_census fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
@@ -262,7 +268,7 @@ target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
-  DEPENDS base fencing_census fencing_storage adapters_corosync LIBS Threads::Threads)
+  DEPENDS base agent_firmware fencing_census fencing_storage adapters_corosync LIBS Threads::Threads)
 clusterd_program(clusterd-beacon clusterd/adapters/satellites/beacon/main.cc
   DEPENDS base adapters_satellites LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc

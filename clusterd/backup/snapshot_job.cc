@@ -224,9 +224,7 @@ class SnapshotJob {
   Result<block::FirmwareContents> saved_firmware(libvirt::FirmwareStore& store) const {
     if (job_.restore->order.keep_firmware) return block::FirmwareContents();
     const FirmwareFiles& saved = job_.snapshot->firmware;
-    FirmwarePaths paths = store.paths(job_.vm.id, job_.vm.name, xml_);
-    std::erase_if(paths, [&](const auto& path) { return !saved.contains(path.first); });
-    auto files = block::read_firmware(store, job_.vm.id, paths, saved, false);
+    const auto files = store.open_exactly(job_.vm.id, job_.vm.name, xml_, saved);
     Status usable = files ? ok_status() : files.error();
     if (usable && files.value().contains(FirmwareKind::uefi)) {
       usable = store.check_new_variables(job_.vm.name, xml_, job_.restore->firmware,

@@ -17,6 +17,7 @@
 #include "clusterd/os/wall_clock.h"
 #include "resource-agents/colo/colo_driver.h"
 #include "resource-agents/disks/rbd_tool.h"
+#include "resource-agents/firmware/copy_finder.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 
@@ -78,6 +79,16 @@ libvirt::FirmwareOptions firmware_options() {
   return options;
 }
 
+libvirt::FirmwareOptions firmware_options_with_copies(const config::NodeSettings& settings) {
+  libvirt::FirmwareOptions options = firmware_options();
+  const auto finder =
+      std::make_shared<firmware_copies::CopyFinder>(settings.state_dir, storage::kHeartbeatSocket);
+  options.find_copies = [finder](VmId vm, FirmwareLocation location) {
+    return finder->find(vm, location);
+  };
+  return options;
+}
+
 WatchdogFacts watchdog_facts(const config::NodeSettings& settings) {
   const auto corosync = corosync::read_corosync_settings();  // see firmware_options() for a failure
   return {.has_device = !settings.watchdog_device.empty(),
@@ -133,7 +144,7 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.run_dir = settings_.run_dir;
   options.state_dir = settings_.state_dir;
   options.diagnostics_size = settings_.diagnostics_size;
-  options.firmware = firmware_options();
+  options.firmware = firmware_options_with_copies(settings_);
   options.hook = libvirt::kHookPath;
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(qb::LogLevel::info, line); });
@@ -162,7 +173,7 @@ block::JobOptions NodeAdapters::job_options() {
   options.state_dir = settings_.state_dir;
   options.run_dir = settings_.run_dir;
   options.virt_type = settings_.virt_type;
-  options.firmware = firmware_options();
+  options.firmware = firmware_options_with_copies(settings_);
   options.log = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(qb::LogLevel::warning, line); });
   };

@@ -51,7 +51,7 @@ bool is_automatic_file(const std::string& path) {
 // QEMU's user and other hosts can write to the directory. They must not be able to redirect root's
 // writes, or to make it open a device, so the file is examined before it is opened.
 std::optional<PollError> open_automatic_file(const std::string& path, bool has_worked,
-                                             Descriptor& file) {
+                                             Descriptor& file, AutomaticUse use) {
   const auto failure = [has_worked] { return automatic_file_error(errno, has_worked); };
   const std::filesystem::path whole(path);
   const ActingAs acting(heartbeat_user(whole));
@@ -63,11 +63,12 @@ std::optional<PollError> open_automatic_file(const std::string& path, bool has_w
   const std::string name = whole.filename();
   int found = ::openat(directory.get(), name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
   if (found < 0 && errno == ENOENT) {
+    if (use == AutomaticUse::read_copies) return std::nullopt;
     found = ::openat(directory.get(), name.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   }
   const Descriptor located(found);
   if (!located || ::fstat(found, &status) != 0) return failure();
-  const auto size = static_cast<off_t>(kSlotsSize);
+  const auto size = use == AutomaticUse::slots ? static_cast<off_t>(kSlotsSize) : status.st_size;
   if (!S_ISREG(status.st_mode) || status.st_nlink > 1 ||
       (status.st_size != 0 && status.st_size != size)) {
     return PollError{PollFailure::unusable, "it is another file and was not modified; remove it"};
@@ -80,7 +81,7 @@ std::optional<PollError> open_automatic_file(const std::string& path, bool has_w
   if (::fcntl(opened, F_SETFL, O_DIRECT) != 0) return failure();
   if (status.st_uid == 0) give_to_owner_of(directory, file);
   // Several nodes may do this at once, which changes no slot.
-  if (status.st_size == 0 && ::ftruncate(opened, size) != 0) return failure();
+  if (status.st_size != size && ::ftruncate(opened, size) != 0) return failure();
   return std::nullopt;
 }
 

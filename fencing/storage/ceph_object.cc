@@ -40,8 +40,8 @@ std::optional<PollError> receive_more(int socket, Instant deadline, std::string&
 
 }  // namespace
 
-std::optional<PollError> CephObject::read(std::span<char> into) {
-  return call(fmt::format("read 0 {}\n", into.size()), into);
+std::optional<PollError> CephObject::read(std::span<char> into, std::size_t offset) {
+  return call(fmt::format("read {} {}\n", offset, into.size()), into);
 }
 
 std::optional<PollError> CephObject::write(std::size_t offset, std::string_view bytes) {

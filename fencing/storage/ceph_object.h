@@ -21,9 +21,9 @@ class CephObject {
   // `login_file` has an encoded CephLogin, which is read whenever the helper starts.
   explicit CephObject(std::string login_file) : login_file_(std::move(login_file)) {}
 
-  // Reads the beginning of the object. What was never written consists of zeros. An error is
+  // Reads from the object at `offset`. What was never written consists of zeros. An error is
   // `unusable` unless Ceph does not respond, or reports a failure of I/O.
-  [[nodiscard]] std::optional<PollError> read(std::span<char> into);
+  [[nodiscard]] std::optional<PollError> read(std::span<char> into, std::size_t offset = 0);
   // Creates the object if it is missing. Fails as read() does.
   [[nodiscard]] std::optional<PollError> write(std::size_t offset, std::string_view bytes);
 

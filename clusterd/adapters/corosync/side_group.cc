@@ -2,6 +2,7 @@
 
 #include <poll.h>
 
+#include <array>
 #include <cerrno>
 #include <utility>
 
@@ -21,6 +22,13 @@ Result<std::unique_ptr<SideGroup>> SideGroup::join(std::string_view name) {
     if (cpg_context_get(handle, &self) != CS_OK) return;
     static_cast<SideGroup*>(self)->delivered_.push_back(
         {NodeId(sender), std::string(static_cast<const char*>(bytes), size)});
+  };
+  model.cpg_confchg_fn = [](cpg_handle_t handle, const cpg_name*, const cpg_address*, std::size_t,
+                            const cpg_address*, std::size_t, const cpg_address*,
+                            std::size_t joined) {
+    void* self = nullptr;
+    if (joined == 0 || cpg_context_get(handle, &self) != CS_OK) return;
+    static_cast<SideGroup*>(self)->has_joined_ = true;
   };
   cpg_handle_t handle = 0;
   cs_error_t code = connect_if_trusted("cpg", [&] {
@@ -48,12 +56,12 @@ Status SideGroup::send(std::string bytes) const {
   return code == CS_OK ? ok_status() : Status(corosync_error("libcpg: cannot send", code));
 }
 
-Result<std::vector<SideGroup::Delivery>> SideGroup::receive(Duration timeout) {
-  pollfd waiting{descriptor_, POLLIN, 0};
-  if (::poll(&waiting, 1, static_cast<int>(timeout.count())) < 0 && errno != EINTR) {
+Result<std::vector<SideGroup::Delivery>> SideGroup::receive(Duration timeout, int wakeup) {
+  std::array<pollfd, 2> waits{{{descriptor_, POLLIN, 0}, {wakeup, POLLIN, 0}}};
+  if (::poll(waits.data(), waits.size(), static_cast<int>(timeout.count())) < 0 && errno != EINTR) {
     return system_error("cannot wait for Corosync", errno);
   }
-  const bool has_ended = (waiting.revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
+  const bool has_ended = (waits[0].revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
   const cs_error_t code = has_ended ? CS_ERR_LIBRARY : cpg_dispatch(handle_, CS_DISPATCH_ALL);
   if (code != CS_OK) return corosync_error("libcpg: cannot receive", code);
   return std::exchange(delivered_, {});

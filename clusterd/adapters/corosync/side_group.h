@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "clusterd/base/result.h"
@@ -32,7 +33,10 @@ class SideGroup {
   // Sends the bytes to all members, including this one. Fails if Corosync does not take them now.
   [[nodiscard]] Status send(std::string bytes) const;
   // Waits up to `timeout`, and returns what has arrived. Fails if the connection has ended.
-  [[nodiscard]] Result<std::vector<Delivery>> receive(Duration timeout);
+  // The wait also ends when the descriptor `wakeup` is readable.
+  [[nodiscard]] Result<std::vector<Delivery>> receive(Duration timeout, int wakeup = -1);
+  // Returns whether receive() has noticed a new member, including this one, since the last call.
+  [[nodiscard]] bool take_joined() { return std::exchange(has_joined_, false); }
 
  private:
   SideGroup() = default;
@@ -41,6 +45,7 @@ class SideGroup {
   int descriptor_ = -1;
   NodeId self_;
   std::vector<Delivery> delivered_;
+  bool has_joined_ = false;
 };
 
 }  // namespace clusterd::corosync

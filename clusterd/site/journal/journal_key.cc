@@ -10,7 +10,7 @@
 #include "clusterd/site/journal/files/delta_log.h"
 #include "clusterd/site/journal/rules/journal_content.h"
 #include "resource-agents/block/job/job_context.h"
-#include "resource-agents/libvirt/stores/firmware_keys.h"
+#include "resource-agents/libvirt/firmware/firmware_keys.h"
 #include "resource-agents/libvirt/stores/firmware_store.h"
 
 namespace clusterd::site {

@@ -1,5 +1,7 @@
 // clusterd-heartbeat writes this node's heartbeats to shared storage and renews its watchdog lease,
-// even while clusterd is down. It has no settings of its own; the daemon configures it.
+// even while clusterd is down. It also copies the changes to UEFI variables and TPM state off the
+// node. It has no settings of its own; the daemon configures it.
+#include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -14,9 +16,12 @@
 #include "fencing/census/census_exchange.h"
 #include "fencing/storage/heartbeat_writer.h"
 #include "fencing/watchdog/watchdog_protocol.h"
+#include "resource-agents/firmware/copy_service.h"
 
 namespace clusterd::storage {
 namespace {
+
+constexpr const char* kStateDirectory = "/var/lib/clusterd";  // the daemon accepts no other
 
 volatile std::sig_atomic_t terminated = 0;
 
@@ -42,6 +47,17 @@ Result<std::vector<RenewerEndpoint>> read_endpoints(std::optional<corosync::Knet
   return endpoints;
 }
 
+// The guests stop just before this service, and write their TPM state last.
+void finish_copies(HeartbeatWriter& writer, firmware_copies::CopyService& copies) {
+  constexpr Duration kLongestWait{1500};  // systemd waits for two seconds
+  const auto begun = std::chrono::steady_clock::now();
+  while (writer.run_once(firmware_copies::kCopyDelay)) {
+    const auto waited = std::chrono::steady_clock::now() - begun;
+    if (waited > kLongestWait || (waited > 2 * firmware_copies::kCopyDelay && !copies.is_busy()))
+      return;
+  }
+}
+
 }  // namespace
 }  // namespace clusterd::storage
 
@@ -64,8 +80,10 @@ int main(int argc, char** argv) {
     return 1;
   }
   start_thread_without_signals(census::serve_censuses).detach();
+  firmware_copies::CopyService copies(storage::kStateDirectory, storage::kHeartbeatSocket);
   while (storage::terminated == 0 && writer.value()->run_once(std::chrono::hours(1))) {
   }
+  if (storage::terminated != 0) storage::finish_copies(*writer.value(), copies);
   // A thread that is blocked on the storage outlives the process and keeps its descriptors open.
   // The next process needs the UDP port.
   std::move(writer).value().reset();

@@ -14,8 +14,7 @@ Result<FirmwareContents> read_firmware(libvirt::FirmwareStore& store, VmId vm,
   for (const auto& [kind, path] : paths) {
     const auto known = replicated.find(kind);
     if (!active && known != replicated.end() && !known->second.content.empty()) {
-      const auto keys = store.keys();
-      const auto bytes = keys ? keys.value().open(vm, kind, known->second) : keys.error();
+      const auto bytes = store.open_newest(vm, kind, known->second);
       if (!bytes) return bytes.error();
       files[kind] = bytes.value();
       continue;

@@ -27,7 +27,7 @@ bool report_failure(int socket, int result, const std::string& problem) {
   return false;
 }
 
-bool serve_requests(rados_ioctx_t pool, const std::string& name, int socket) {
+bool serve_requests(rados_ioctx_t pool, const std::string& first, int socket) {
   const std::unique_ptr<std::FILE, int (*)(std::FILE*)> requests(::fdopen(socket, "r"),
                                                                  std::fclose);
   if (!requests) return report_failure(socket, 0, "cannot read the requests");
@@ -37,9 +37,14 @@ bool serve_requests(rados_ioctx_t pool, const std::string& name, int socket) {
     std::size_t offset = 0;
     std::size_t size = 0;
     if (!(std::istringstream(line.data()) >> action >> offset >> size) || size > kLargestObject ||
-        offset > kLargestObject - size || (action != "read" && action != "write")) {
+        offset % kLargestObject > kLargestObject - size ||
+        (action != "read" && action != "write")) {
       return report_failure(socket, 0, "invalid request");
     }
+    // Each further MiB, which has copies of firmware files, is an object of its own.
+    const std::size_t number = offset / kLargestObject;
+    const std::string name = number == 0 ? first : first + "." + std::to_string(number);
+    offset %= kLargestObject;
     std::string bytes(size, '\0');
     int result = 0;
     if (action == "read") {

@@ -53,6 +53,7 @@ heartbeat
          Serves requests on the socket with the descriptor 3: the line "read OFFSET SIZE", or the
          line "write OFFSET SIZE" and the bytes. Replies with the line "ok" and the bytes that it
          has read. After a failure, it replies "lost" or "unusable" and a message, and exits.
+         A request stays within one MiB. The MiB number N after the first is the object OBJECT.N.
 )";
 
 Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {

@@ -7,7 +7,7 @@
 
 #include "clusterd/model/vm/fault_tolerance.h"
 #include "resource-agents/libvirt/connection/session.h"
-#include "resource-agents/libvirt/stores/firmware_keys.h"
+#include "resource-agents/libvirt/firmware/firmware_keys.h"
 
 namespace clusterd::libvirt {
 

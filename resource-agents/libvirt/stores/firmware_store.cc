@@ -2,66 +2,27 @@
 
 #include <fmt/core.h>
 
-#include <charconv>
 #include <filesystem>
 #include <pugixml.hpp>
-#include <random>
 #include <set>
 #include <sstream>
 #include <string_view>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/values.h"
 #include "clusterd/model/vm/identity_mark.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/space_reserve.h"
+#include "clusterd/os/trusted_path.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
+#include "resource-agents/libvirt/firmware/file_marker.h"
 
 namespace clusterd::libvirt {
 namespace {
 
-constexpr const char* kMarkerSuffix = ".clusterd-location";
-
 const char* firmware_name(FirmwareKind kind) {
   return kind == FirmwareKind::uefi ? "UEFI variables" : "TPM state";
-}
-
-struct FileMarker {
-  FirmwareLocation location;  // 0 if the file has no valid marker
-  std::optional<VmId> owner;  // earlier releases have not recorded it
-};
-
-Result<FileMarker> read_marker(const std::string& path) {
-  const auto content = read_stable(path + kMarkerSuffix);
-  if (!content) return content.error();
-  FileMarker marker;
-  if (!content.value()) return marker;
-  const std::string& text = content.value()->bytes;
-  const char* const end = text.data() + text.size();
-  const char* const rest = std::from_chars(text.data(), end, marker.location.value).ptr;
-  if (const auto uuid = Uuid::parse(trimmed(std::string_view(rest, end)))) marker.owner = {*uuid};
-  return marker;
-}
-
-Result<FirmwareLocation> read_location(const std::string& path) {
-  const auto marker = read_marker(path);
-  if (!marker) return marker.error();
-  return marker.value().location;
-}
-
-// With `owner`, the marker also names that VM.
-Result<FirmwareLocation> mark_location(const std::string& path, std::optional<VmId> owner) {
-  const auto known = read_marker(path);
-  if (!known) return known.error();
-  FirmwareLocation location = known.value().location;
-  if (location != FirmwareLocation{} && (!owner || known.value().owner == owner)) return location;
-  if (location == FirmwareLocation{} || known.value().owner) {
-    std::random_device random;
-    location = FirmwareLocation(std::uniform_int_distribution<std::uint64_t>(1)(random));
-  }
-  const std::string text = fmt::format("{}\n{}", location.value, owner ? owner->str() + "\n" : "");
-  const Status written = replace_file(path + kMarkerSuffix, text);
-  if (!written) return written.error();
-  return location;
 }
 
 // Returns the path that the <nvram> element gives; empty if libvirt chooses it.
@@ -219,7 +180,66 @@ FirmwareCaptured FirmwareStore::capture(const CaptureFirmware& request) {
     const Status done = capture_file(request, kind, captured.files);
     if (!done) add_to_list(captured.problem, done.error().in(firmware_name(kind)).message, "; ");
   }
+  if (const Status listed = follow(request.vm, captured.files); !listed) {
+    log_(fmt::format(
+        "Later changes to the UEFI variables and the TPM state of {} are not copied: {}",
+        request.vm.str(), listed.error().message));
+  }
   return captured;
+}
+
+// The list is not synced, because a report waits for it, and the next capture writes it again.
+Status FirmwareStore::follow(VmId vm, const FirmwareFiles& files) {
+  if (files.empty()) return ok_status();
+  firmware::FollowedVm followed{options_.key_file, {}};
+  for (const auto& [kind, file] : files) {
+    // A file on shared storage needs no copy, and must not block those of the others.
+    const ResolvedPath real = resolve_trusted_links(file.path);
+    if (real.shared_device) continue;
+    followed.files.push_back(
+        {kind, real.path, saved_tpm_path(vm, file.path), file.location, file.modified});
+  }
+  const std::string directory = firmware::followed_directory(state_dir_);
+  if (Status made = make_directories(directory, 0700); !made) return made;
+  const std::string path = directory + "/" + vm.str();
+  return publish_file(path, path + ".new", to_bytes(followed));
+}
+
+// When an adopted domain stops, libvirt deletes its TPM state after the hook has saved it.
+std::string FirmwareStore::saved_tpm_path(VmId vm, const std::string& path) const {
+  const std::string directory = tpm_directory(vm);
+  if (!path.starts_with(directory + "/")) return "";
+  return saved_tpm_directory(options_.swtpm_dir, vm.uuid).string() + path.substr(directory.size());
+}
+
+Result<std::string> FirmwareStore::open_newest(VmId vm, FirmwareKind kind,
+                                               const FirmwareFile& file) {
+  const auto ring = keys();
+  if (!ring) return ring.error();
+  auto found =
+      options_.find_copies ? options_.find_copies(vm, file.location) : firmware::FoundCopies{};
+  auto later = firmware::open_later_copy(ring.value(), vm, kind, file, found);
+  if (!found.problem.empty()) {
+    log_(fmt::format("The {} of {} may lack the last writes, because a copy is unavailable: {}",
+                     firmware_name(kind), vm.str(), found.problem));
+  }
+  if (!later) return ring.value().open(vm, kind, file);
+  log_(fmt::format("Using a copy of the {} of {} that is newer than the replicated state",
+                   firmware_name(kind), vm.str()));
+  return std::move(*later);
+}
+
+Result<std::map<FirmwareKind, std::string>> FirmwareStore::open_exactly(
+    VmId vm, const std::string& name, const std::string& xml, const FirmwareFiles& files) {
+  std::map<FirmwareKind, std::string> contents;
+  for (const auto& [kind, path] : paths(vm, name, xml)) {
+    if (!files.contains(kind)) continue;
+    const auto ring = keys();
+    const auto bytes = ring ? ring.value().open(vm, kind, files.at(kind)) : ring.error();
+    if (!bytes) return bytes.error();
+    contents[kind] = bytes.value();
+  }
+  return contents;
 }
 
 Status FirmwareStore::capture_file(const CaptureFirmware& request, FirmwareKind kind,
@@ -233,12 +253,9 @@ Status FirmwareStore::capture_file(const CaptureFirmware& request, FirmwareKind 
   std::string source = path;
   auto content = read_stable(source);
   auto location = read_location(source);
-  // When an adopted domain stops, libvirt deletes these files after the hook has saved them.
-  const std::string volatile_state = tpm_directory(request.vm);
+  const std::string saved = saved_tpm_path(request.vm, path);
   const bool complete = content && content.value() && location && location.value().value != 0;
-  if (!complete && path.starts_with(volatile_state + "/")) {
-    const std::string saved = saved_tpm_directory(options_.swtpm_dir, request.vm.uuid).string() +
-                              path.substr(volatile_state.size());
+  if (!complete && !saved.empty()) {
     if (auto kept = read_stable(saved); kept && kept.value()) {
       source = saved;
       content = std::move(kept);
@@ -338,8 +355,7 @@ Status FirmwareStore::restore_file(VmId vm, FirmwareKind kind, const std::string
       local.value()->modified >= file.modified) {
     return ok_status();
   }
-  const auto ring = keys();
-  const auto bytes = ring ? ring.value().open(vm, kind, file) : Result<std::string>(ring.error());
+  const auto bytes = open_newest(vm, kind, file);
   if (!bytes) return bytes.error();
   if (local.value() && local.value()->bytes == bytes.value()) return ok_status();
   // A new path with a template of another size belongs to other firmware, which cannot use the old
@@ -417,6 +433,8 @@ Status FirmwareStore::forget(VmId vm, const FirmwareFiles& files) {
   const auto remove_tree = [&](const std::filesystem::path& tree) {
     if (!error) std::filesystem::remove_all(tree, error);
   };
+  remove_tree(firmware::followed_directory(state_dir_) + "/" + vm.str());
+  remove_tree(firmware::received_directory(state_dir_, vm));
   remove_tree(saved_directory(vm));
   remove_tree(replaced_tpm_directory(options_, vm));
   if (Status restored = restore_tpm_state(options_.swtpm_dir, vm.uuid); !restored) return restored;

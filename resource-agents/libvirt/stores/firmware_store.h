@@ -4,6 +4,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <utility>
@@ -11,7 +12,8 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/os/safe_file.h"
-#include "resource-agents/libvirt/stores/firmware_keys.h"
+#include "resource-agents/libvirt/firmware/firmware_copy.h"
+#include "resource-agents/libvirt/firmware/firmware_keys.h"
 
 namespace clusterd::libvirt {
 
@@ -20,6 +22,8 @@ struct FirmwareOptions {
   // libvirt has these two paths compiled in.
   std::string nvram_dir = "/var/lib/libvirt/qemu/nvram";
   std::string swtpm_dir = "/var/lib/libvirt/swtpm";
+  // Returns the copies that clusterd-heartbeat has made of a file. Any thread may call it.
+  std::function<firmware::FoundCopies(VmId, FirmwareLocation)> find_copies{};
 };
 
 class FirmwareStore {
@@ -27,7 +31,10 @@ class FirmwareStore {
   using Log = std::function<void(const std::string&)>;
 
   FirmwareStore(FirmwareOptions options, const std::string& state_dir, Log log)
-      : options_(std::move(options)), directory_(state_dir + "/firmware"), log_(std::move(log)) {}
+      : options_(std::move(options)),
+        state_dir_(state_dir),
+        directory_(state_dir + "/firmware"),
+        log_(std::move(log)) {}
 
   // Returns the files that libvirt uses for the domain `xml` with this UUID and name. Variables on
   // a network disk or a block device are omitted, because they are on shared storage.
@@ -41,7 +48,18 @@ class FirmwareStore {
   [[nodiscard]] Status evict_foreign(VmId vm, const std::string& path);
 
   // Reads and encrypts request.paths. A file that cannot be encrypted is returned without content.
+  // clusterd-heartbeat copies the later changes of these files, until forget().
   [[nodiscard]] FirmwareCaptured capture(const CaptureFirmware& request);
+
+  // Returns the content of the captured `file`, or that of a later copy of it. Logs a copy that is
+  // unavailable. Fails if `file` is needed and cannot be decrypted.
+  [[nodiscard]] Result<std::string> open_newest(VmId vm, FirmwareKind kind,
+                                                const FirmwareFile& file);
+
+  // Returns the contents of those of `files` that the domain `xml` uses, as they were captured.
+  // Fails if one cannot be decrypted.
+  [[nodiscard]] Result<std::map<FirmwareKind, std::string>> open_exactly(
+      VmId vm, const std::string& name, const std::string& xml, const FirmwareFiles& files);
 
   // Makes the files of the domain `xml` at least as new as `files`. A local file stays only if it
   // is the very file that was captured last; any other is saved and replaced. Fails if that is
@@ -70,12 +88,14 @@ class FirmwareStore {
 
   // Returns the keys of this node, and remembers a new one. Fails on an I/O error.
   [[nodiscard]] Result<firmware::KeyRing> keys();
-  [[nodiscard]] std::string key_directory() const { return directory_ + "/keys"; }
+  [[nodiscard]] std::string key_directory() const { return firmware::key_directory(state_dir_); }
   [[nodiscard]] const std::string& key_file() const { return options_.key_file; }
 
  private:
   [[nodiscard]] Status capture_file(const CaptureFirmware& request, FirmwareKind kind,
                                     FirmwareFiles& files);
+  [[nodiscard]] Status follow(VmId vm, const FirmwareFiles& files);
+  [[nodiscard]] std::string saved_tpm_path(VmId vm, const std::string& path) const;
   [[nodiscard]] Status restore_file(VmId vm, FirmwareKind kind, const std::string& path,
                                     const std::string& nvram_template, const FirmwareFile& file);
   [[nodiscard]] Status follow_rename(VmId vm, const std::string& path, const FirmwareFile& file);
@@ -86,6 +106,7 @@ class FirmwareStore {
   [[nodiscard]] std::string tpm_directory(VmId vm) const;
 
   const FirmwareOptions options_;
+  const std::string state_dir_;
   const std::string directory_;
   const Log log_;
 };

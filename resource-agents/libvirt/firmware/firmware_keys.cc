@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/stores/firmware_keys.h"
+#include "resource-agents/libvirt/firmware/firmware_keys.h"
 
 #include <fmt/core.h>
 #include <gnutls/crypto.h>
