@@ -144,7 +144,7 @@ clusterd_layer(fencing_census fencing/census DEPENDS ${edge} os adapters_corosyn
   LIBS PkgConfig::pugixml Threads::Threads)
 clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os os_helper
   LIBS PkgConfig::gnutls Threads::Threads)
-clusterd_layer(agent_firmware resource-agents/firmware
+clusterd_layer(agent_firmware resource-agents/firmware_copies
   DEPENDS ${edge} os adapters_corosync fencing_storage libvirt_firmware LIBS Threads::Threads)
 
 # This layer uses the secret files and the redaction of fencing/agent.

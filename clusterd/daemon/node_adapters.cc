@@ -17,7 +17,7 @@
 #include "clusterd/os/wall_clock.h"
 #include "resource-agents/colo/colo_driver.h"
 #include "resource-agents/disks/rbd_tool.h"
-#include "resource-agents/firmware/copy_finder.h"
+#include "resource-agents/firmware_copies/copy_finder.h"
 #include "resource-agents/libvirt/files/hook_probe.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 

@@ -16,7 +16,7 @@
 #include "fencing/census/census_exchange.h"
 #include "fencing/storage/heartbeat_writer.h"
 #include "fencing/watchdog/watchdog_protocol.h"
-#include "resource-agents/firmware/copy_service.h"
+#include "resource-agents/firmware_copies/copy_service.h"
 
 namespace clusterd::storage {
 namespace {

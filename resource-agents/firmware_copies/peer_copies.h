@@ -7,7 +7,7 @@
 
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/firmware.h"
-#include "resource-agents/firmware/copy_queue.h"
+#include "resource-agents/firmware_copies/copy_queue.h"
 
 namespace clusterd::firmware_copies {
 

@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/copy_finder.h"
+#include "resource-agents/firmware_copies/copy_finder.h"
 
 #include <unistd.h>
 
@@ -22,10 +22,10 @@
 #include "clusterd/os/start_thread.h"
 #include "fencing/storage/ceph_login.h"
 #include "fencing/storage/heartbeat_protocol.h"
-#include "resource-agents/firmware/copy_device.h"
-#include "resource-agents/firmware/known_files.h"
-#include "resource-agents/firmware/peer_copies.h"
-#include "resource-agents/firmware/stored_copies.h"
+#include "resource-agents/firmware_copies/copy_device.h"
+#include "resource-agents/firmware_copies/known_files.h"
+#include "resource-agents/firmware_copies/peer_copies.h"
+#include "resource-agents/firmware_copies/stored_copies.h"
 #include "resource-agents/libvirt/firmware/firmware_copy.h"
 
 namespace clusterd::firmware_copies {

@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/copy_index.h"
+#include "resource-agents/firmware_copies/copy_index.h"
 
 #include <algorithm>
 #include <bitset>

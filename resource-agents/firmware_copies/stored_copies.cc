@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/stored_copies.h"
+#include "resource-agents/firmware_copies/stored_copies.h"
 
 #include <cstddef>
 #include <cstdint>
@@ -12,8 +12,8 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/firmware.h"
 #include "fencing/storage/slots.h"
-#include "resource-agents/firmware/copy_device.h"
-#include "resource-agents/firmware/copy_index.h"
+#include "resource-agents/firmware_copies/copy_device.h"
+#include "resource-agents/firmware_copies/copy_index.h"
 
 namespace clusterd::firmware_copies {
 namespace {

@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/known_files.h"
+#include "resource-agents/firmware_copies/known_files.h"
 
 #include <algorithm>
 #include <set>

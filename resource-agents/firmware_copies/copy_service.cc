@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/copy_service.h"
+#include "resource-agents/firmware_copies/copy_service.h"
 
 #include <poll.h>
 
@@ -24,11 +24,11 @@
 #include "clusterd/os/safe_file.h"
 #include "clusterd/os/start_thread.h"
 #include "fencing/storage/heartbeat_protocol.h"
-#include "resource-agents/firmware/copy_device.h"
-#include "resource-agents/firmware/copy_queue.h"
-#include "resource-agents/firmware/known_files.h"
-#include "resource-agents/firmware/peer_copies.h"
-#include "resource-agents/firmware/stored_copies.h"
+#include "resource-agents/firmware_copies/copy_device.h"
+#include "resource-agents/firmware_copies/copy_queue.h"
+#include "resource-agents/firmware_copies/known_files.h"
+#include "resource-agents/firmware_copies/peer_copies.h"
+#include "resource-agents/firmware_copies/stored_copies.h"
 #include "resource-agents/libvirt/firmware/firmware_copy.h"
 #include "resource-agents/libvirt/firmware/firmware_keys.h"
 

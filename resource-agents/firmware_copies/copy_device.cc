@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/copy_device.h"
+#include "resource-agents/firmware_copies/copy_device.h"
 
 #include <fcntl.h>
 #include <sys/types.h>

@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/copy_queue.h"
+#include "resource-agents/firmware_copies/copy_queue.h"
 
 #include <algorithm>
 #include <mutex>

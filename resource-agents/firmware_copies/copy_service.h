@@ -15,7 +15,7 @@
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/os/directory_watcher.h"
 #include "fencing/storage/heartbeat_protocol.h"
-#include "resource-agents/firmware/copy_queue.h"
+#include "resource-agents/firmware_copies/copy_queue.h"
 #include "resource-agents/libvirt/firmware/firmware_copy.h"
 
 namespace clusterd::firmware_copies {

@@ -1,4 +1,4 @@
-#include "resource-agents/firmware/peer_copies.h"
+#include "resource-agents/firmware_copies/peer_copies.h"
 
 #include <fmt/core.h>
 
@@ -17,7 +17,7 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/os/safe_file.h"
-#include "resource-agents/firmware/copy_queue.h"
+#include "resource-agents/firmware_copies/copy_queue.h"
 #include "resource-agents/libvirt/firmware/firmware_copy.h"
 
 namespace clusterd::firmware_copies {

@@ -8,7 +8,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/firmware.h"
-#include "resource-agents/firmware/copy_device.h"
+#include "resource-agents/firmware_copies/copy_device.h"
 #include "resource-agents/libvirt/firmware/firmware_copy.h"
 
 namespace clusterd::firmware_copies {
