@@ -18,6 +18,7 @@ from clusterlab import bare_guest, generated_vms, network  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import initialize_and_wait, status  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 from mirror_filter import FILTER  # noqa: E402
@@ -78,14 +79,36 @@ def check_filter(cluster):
            "an address outside the node's networks remains usable for other ports")
 
 
+def other_domain(interface):
+    xml = bare_guest.domain_xml(interface).replace("vm1", "named")
+    return xml.replace(bare_guest.UUID, bare_guest.UUID[:-1] + "0")
+
+
+def check_declarations(cluster):
+    cluster.node("n3").run(["virsh", "net-define", "/dev/stdin"], stdin_text=(
+        "<network><name>direct</name><forward mode='bridge'>"
+        f"<interface dev='{BRIDGE}'/></forward></network>"))
+    path = os.path.join(cluster.topology.shared_directory, "named.xml")
+    for kind, source, is_rejected in (
+            ("bridge", f"<source bridge='{BRIDGE}'/>", False),
+            ("bridge", f"<source bridge='{BRIDGE}'/><target dev='named0'/>", True),
+            ("direct", f"<source dev='{BRIDGE}' mode='bridge'/>", True),
+            ("network", "<source network='direct'/>", True)):
+        write_file(path, other_domain(
+            f"<interface type='{kind}'><mac address='52:54:00:00:77:01'/>{source}</interface>"))
+        reply = generated_vms.apply(cluster, "--dry-run",
+                                    vms={"named": {"domain": path, "state": "stopped"}})
+        expect(reply.has("config_mirror_exposed") == is_rejected
+               and (reply.returncode == 1) == is_rejected, f"{source}: {reply}")
+
+
 def check_alarm(cluster):
     def is_raised():
         return has(status(cluster, "n3")["alarms"], "alarm_mirror_exposed")
     expect(not is_raised(), "a filtered guest raises no alarm")
     n3 = cluster.node("n3")
-    xml = bare_guest.domain_xml(f"<interface type='bridge'><source bridge='{BRIDGE}'/>"
-                                "<target dev='named0'/><model type='virtio'/></interface>")
-    xml = xml.replace("vm1", "named").replace(f"<uuid>{bare_guest.UUID}</uuid>", "")
+    xml = other_domain(f"<interface type='bridge'><source bridge='{BRIDGE}'/>"
+                       "<target dev='named0'/><model type='virtio'/></interface>")
     n3.run(["virsh", "create", "/dev/stdin", "--paused"], stdin_text=xml)
     wait_until(is_raised, DEADLINE, "the alarm is raised", 1.0)
     n3.run(["virsh", "destroy", "named"])
@@ -127,7 +150,10 @@ def body(scenario):
         n3.run(["sh", "-ec", f"nft delete table bridge clusterd_mirror_guests; {FILTER}"])
         expect(is_loaded(), "the table exists again")
 
-        scenario.step("a guest that the filter does not cover raises an alarm")
+        scenario.step("a guest that the filter would not cover cannot be declared")
+        check_declarations(cluster)
+
+        scenario.step("such a guest raises an alarm if it runs")
         check_alarm(cluster)
     scenario.require_no_duplicates(witness)
 
