@@ -268,7 +268,8 @@ target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
-  DEPENDS base agent_firmware fencing_census fencing_storage adapters_corosync LIBS Threads::Threads)
+  DEPENDS base agent_firmware fencing_census fencing_storage adapters_corosync
+  LIBS Threads::Threads)
 clusterd_program(clusterd-beacon clusterd/adapters/satellites/beacon/main.cc
   DEPENDS base adapters_satellites LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
