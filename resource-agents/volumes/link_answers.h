@@ -10,8 +10,8 @@
 
 namespace clusterd::volumes {
 
-// Returns the value of Answers::links. What the kernel or libvirt does not tell is left out, and so
-// counts as not checked. It can block.
+// Returns the value of Answers::links. What the kernel or libvirt does not report is left out, and
+// so counts as not checked. It can block.
 [[nodiscard]] std::map<std::string, LinkAnswer> find_links(libvirt::Session& session,
                                                            const std::set<std::string>& addresses);
 
