@@ -6,9 +6,11 @@ The guest's "application" is a word on its disk. Another check asks for a page t
 the memory of the production VM, so it would pass if a probe could reach that VM.
 """
 
+import concurrent.futures
 import json
 import os
 import sys
+from xml.etree import ElementTree
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
@@ -20,6 +22,7 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 COPY = "clusterd-test-vm1"
+NVRAM = "/var/lib/libvirt/qemu/nvram"
 
 
 def in_shell(name, command):
@@ -82,6 +85,14 @@ def interrupt_tests(scenario):
     expect("test_failed" not in json.dumps(events), f"{events}")
 
 
+def variables_of_copy(node):
+    """Waits for the copy of the VM `uefi`, and returns the path of its UEFI variables."""
+    def dump():
+        return node.run(["virsh", "dumpxml", "clusterd-test-uefi"], check=False).stdout.strip()
+    wait_until(dump, 120.0, "the copy exists", 0.5)
+    return ElementTree.fromstring(dump()).findtext("os/nvram")
+
+
 def test_firmware(scenario, vault):
     cluster = scenario.cluster
     scenario.step("the copy has the point's UEFI variables and TPM, but not the VM's files")
@@ -95,7 +106,12 @@ def test_firmware(scenario, vault):
     firmware.write(cluster, "uefi", "later")
     firmware.declare(cluster, "n1", guest,
                      f", {vault.policy()}, health: {json.dumps({'probes': [probe]})}")
-    expect_test(cluster, ["uefi"], 0, None, {"variable": "passed"})
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        seen = pool.submit(variables_of_copy, cluster.node("n1"))
+        expect_test(cluster, ["uefi"], 0, None, {"variable": "passed"})
+    variables = seen.result()
+    expect(os.path.dirname(variables) == NVRAM, f"the copy's variables were in {variables}")
+    expect(not os.path.exists(cluster.node("n1").disk(variables)), f"{variables} is removed")
     expect(firmware.read(cluster, "uefi") == ({"stored", "later"}, "later"), "the VM has changed")
     states = os.listdir(cluster.node("n1").disk("/var/lib/libvirt/swtpm"))
     expect(states == [guest.uuid], f"TPM states: {states}")
