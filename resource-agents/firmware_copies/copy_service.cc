@@ -1,6 +1,8 @@
 #include "resource-agents/firmware_copies/copy_service.h"
 
 #include <poll.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
@@ -102,6 +104,8 @@ bool CopyService::is_busy() {
 }
 
 void CopyService::on_change(const std::string& directory, const std::set<std::string>& names) {
+  // A guest can keep this thread busy, so it gives up the priority that the lease needs.
+  ::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), 0);
   const auto is_named = [&](const path& file) {
     return file.parent_path() == directory && (names.empty() || names.contains(file.filename()));
   };
