@@ -502,6 +502,20 @@ RunningDevices read_running_devices(const xml_node& domain) {
   return devices;
 }
 
+std::map<std::string, std::string> read_ready_copies(const xml_node& domain) {
+  std::map<std::string, std::string> copies;
+  for (const auto& [key, element] : followed_elements(domain)) {
+    const xml_node mirror = element.child("mirror");
+    const std::string ready = attribute_of(mirror, "ready");
+    if (ready != "yes" && ready != "pivot") continue;
+    DeviceFacts destination;
+    add_source(mirror, attribute_of(mirror, "type"), true, destination);
+    if (destination.writes.empty()) continue;
+    copies[key] = sanitize_text(destination.writes, limits::kDetail);
+  }
+  return copies;
+}
+
 std::string write_running_devices(const RunningDevices& devices) {
   std::string vcpu;
   std::map<std::pair<std::size_t, std::string>, std::string> ordered;  // rng/2 before rng/10

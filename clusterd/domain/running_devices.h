@@ -41,6 +41,9 @@ inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
 // XML and its status file do.
 [[nodiscard]] RunningDevices read_running_devices(const pugi::xml_node& domain);
 
+// Returns ObservedDevices::ready_copies of a running <domain>.
+[[nodiscard]] std::map<std::string, std::string> read_ready_copies(const pugi::xml_node& domain);
+
 // Returns a <domain> from which read_running_devices() reads `devices` again.
 [[nodiscard]] std::string write_running_devices(const RunningDevices& devices);
 

@@ -102,6 +102,13 @@ class Controller::Impl final : public StepContext, public Components {
     reconcile();
   }
 
+  void reconcile_backups() {
+    const auto is_unmarked = [this](const VmId& vm) {
+      return readiness.delays_restore(state(), vm, self().node);
+    };
+    backups.reconcile(*this, cleanup.is_active(), is_unmarked);
+  }
+
   // One round. The deadline has been reset, so each component calls wake_at() again. No entry is
   // applied during a round, so all components read the same replica. The comments name the
   // orderings that matter. Any reordering also changes the order of effects, and thus the
@@ -123,6 +130,7 @@ class Controller::Impl final : public StepContext, public Components {
     reporter.on_changed(domains.take_changed());
     reporter.on_changed(health.reconcile(*this, reporter.changed(), has_begun));
     if (readiness.reconcile(*this)) reporter.mark_dirty();
+    readiness.follow_switches(*this, domains, reporter.changed());
     conditions.reconcile(*this, readiness);
     disks.reconcile(*this, reporter.changed());
     nfs.reconcile(*this);
@@ -145,7 +153,7 @@ class Controller::Impl final : public StepContext, public Components {
     mirrors.reconcile(*this, migrations.exiting());
     guest_devices.reconcile(*this);  // before a job writes to one of them (V18)
     volumes.reconcile(*this, cleanup.is_active());
-    backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
+    reconcile_backups();  // ends captures before their VMs move (D7)
     if (is_voter()) {
       replication.reconcile(*this, cleanup.is_active());
       // A test needs the replicas that were just configured.

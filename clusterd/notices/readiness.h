@@ -33,6 +33,21 @@ CLUSTERD_NOTICE(need_different_storage, (name, vm),
                 "run `clusterctl vm accept-storage {vm} --node NODE` if the disk was moved. "
                 "A scratch disk whose content may be lost at every stop needs <transient/> in the "
                 "domain XML");
+CLUSTERD_NOTICE(need_lacks_plan, (name, plan, vm),
+                "{name} belongs to the recovery plan {plan}, so the other site may be running "
+                "{vm}. Declare that plan, or run `clusterctl vm accept-storage {vm} --node NODE` "
+                "if that site is gone");
+CLUSTERD_NOTICE(need_replaced, (name, successor, vm),
+                "{vm} may have been switched from {name} to {successor}, which then has the newer "
+                "data. Declare that disk, or run `clusterctl vm accept-storage {vm} --node NODE` "
+                "to keep this one");
+CLUSTERD_NOTICE(need_partly_restored, (name, vm),
+                "a restore has not finished writing {name}. Restore {vm} again, or run "
+                "`clusterctl vm accept-storage {vm} --node NODE` if the disk was repaired");
+CLUSTERD_NOTICE(need_outdated_copy, (name, vm),
+                "{name} is an earlier copy of the disk that {vm} last wrote. Provide the current "
+                "storage, or run `clusterctl vm accept-storage {vm} --node NODE` to lose the later "
+                "writes");
 CLUSTERD_NOTICE(need_not_checked, (), "the node has not checked the resources of the VM yet");
 
 // The checks on which the reserve still depends.

@@ -160,11 +160,39 @@ std::vector<ResourceResult> RbdTool::open(libvirt::Session& session, const std::
       // A rejected login prints one line for all images.
       const std::vector<std::string>& text = lines.value();
       const std::size_t at = text[0] == "rejected" ? 0 : i;
-      results.push_back(parse_open_result(at < text.size() ? text[at] : "", min_free));
-      if (disks[i].detail(need_detail::kWritable) != "yes") results.back().shortage.reset();
+      std::istringstream fields(at < text.size() ? text[at] : "");
+      std::string access;
+      std::string fsid;
+      std::string record;
+      std::getline(std::getline(std::getline(fields, access, '\t'), fsid, '\t'), record);
+      ResourceResult& result = results.emplace_back(parse_open_result(access, min_free));
+      const bool is_written = disks[i].detail(need_detail::kWritable) == "yes";
+      if (!is_written) result.shortage.reset();
+      if (fsid.empty()) continue;
+      // Two VMs may reach one Ceph cluster through different monitors.
+      const Digest image = digest_of(fsid + " " + images[i]);
+      if (is_written) {
+        result.writes = image;
+        result.use = parse_use_record(record);
+      } else {
+        result.reads.insert(image);
+      }
     }
   }
   return results;
+}
+
+Status RbdTool::write_records(libvirt::Session& session, const std::vector<Need>& disks,
+                              const std::map<Digest, UseRecord>& records) const {
+  std::vector<std::string> arguments;
+  for (const Need& disk : disks) {
+    const auto record = records.find(clusterd::key_of(disk));
+    if (record == records.end()) continue;
+    arguments.insert(arguments.end(), {disk.detail(need_detail::kImage), to_text(record->second)});
+  }
+  if (arguments.empty()) return ok_status();
+  const auto lines = run(session, "record", disks.front(), arguments);
+  return lines ? ok_status() : lines.error();
 }
 
 Result<bool> RbdTool::release(libvirt::Session& session, const RbdClient& client) const {

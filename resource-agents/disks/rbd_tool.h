@@ -1,6 +1,7 @@
 // RbdTool runs clusterd-rbd with the credentials of a disk. Its calls block until a deadline.
 #pragma once
 
+#include <map>
 #include <set>
 #include <string>
 #include <vector>
@@ -46,6 +47,10 @@ class RbdTool {
   [[nodiscard]] std::vector<ResourceResult> open(libvirt::Session& session,
                                                  const std::vector<Need>& disks,
                                                  std::optional<std::uint64_t> min_free) const;
+  // Writes the use records, which are given by the keys of some of `disks`. Logs in only if there
+  // are any. Fails with the first error, after it has tried all of them.
+  [[nodiscard]] Status write_records(libvirt::Session& session, const std::vector<Need>& disks,
+                                     const std::map<Digest, UseRecord>& records) const;
   // Returns true if the client had the lock, which is now removed, and false if it had none.
   [[nodiscard]] Result<bool> release(libvirt::Session& session, const RbdClient& client) const;
   // Runs any action with the arguments `more`, and returns at least one line of output. Fails with

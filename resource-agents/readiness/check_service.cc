@@ -85,9 +85,13 @@ RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri,
                                    std::optional<std::uint64_t> min_free) {
   const disks::DiskWatcherOptions defaults;
   const disks::RbdTool tool(defaults.rbd_program, defaults.secrets);
-  return [tool, libvirt_uri, min_free](const std::vector<Need>& images) {
+  return [tool, libvirt_uri, min_free](const std::vector<Need>& images,
+                                       const std::map<Digest, UseRecord>& records) {
     libvirt::CallCounter calls;
     libvirt::Session session(libvirt_uri, calls);
+    if (const Status written = tool.write_records(session, images, records); !written) {
+      std::fprintf(stderr, "cannot write a use record: %s\n", written.error().message.c_str());
+    }
     return tool.open(session, images, min_free);
   };
 }
@@ -150,7 +154,24 @@ class Service {
     if (!request) ::_exit(1);
     definitions_.take(*request, monotonic_now());
     rbd_.request(*request);
+    take_records(*request);
     queue_.request(*request);
+  }
+
+  void take_records(const CheckResources& request) {
+    const std::lock_guard lock(mutex_);
+    for (const Digest key : request.forget) {
+      records_.erase(key);
+      overlays_.erase(key);
+      if (const auto path = disk_paths_.extract(key)) disks_.erase(disks_.find(path.mapped()));
+    }
+    for (const Need& need : request.check) {
+      if (!needs_same_storage(need)) continue;
+      const Digest key = key_of(need);
+      if (request.overlays.contains(key)) overlays_.insert(key);
+      if (request.records.contains(key)) records_.insert_or_assign(key, request.records.at(key));
+      if (disk_paths_.emplace(key, need.name).second) disks_.insert(need.name);
+    }
   }
 
   void note_change(Source source) {
@@ -236,8 +257,16 @@ class Service {
   ResourceResult check_path(const Need& need, const std::string& path) {
     std::unique_lock lock(mutex_);
     user_found_.wait_until(lock, user_deadline_, [this] { return !finding_user_; });
-    const PathRequest request{path, needs_same_storage(need),
-                              need.detail(need_detail::kProbedFormat) == "qcow2", user_, min_free_};
+    PathRequest request{path, needs_same_storage(need),
+                        need.detail(need_detail::kProbedFormat) == "qcow2", user_, min_free_};
+    const Digest key = key_of(need);
+    if (const auto write = records_.extract(key)) request.record = write.mapped();
+    if (overlays_.erase(key) != 0) {
+      request.is_declared = [this](const std::string& file) {
+        const std::lock_guard reading(mutex_);
+        return disks_.contains(file);
+      };
+    }
     lock.unlock();
     return paths_.check(request);
   }
@@ -341,6 +370,10 @@ class Service {
 
   std::mutex mutex_;
   std::optional<QemuUser> user_;
+  std::map<Digest, UseRecordWrite> records_;  // by need, until its next check begins
+  std::set<Digest> overlays_;                 // likewise; see CheckResources
+  std::map<Digest, std::string> disk_paths_;  // by need: Need::name of each writable disk
+  std::multiset<std::string> disks_;          // the same names
   bool finding_user_ = false;
   std::condition_variable user_found_;
   const std::chrono::steady_clock::time_point user_deadline_ =

@@ -46,6 +46,8 @@ void CheckerProcess::check(const CheckResources& request) {
     needs_.erase(key);
     definitions_.erase(key);
     revalidate_.erase(key);
+    overlays_.erase(key);
+    records_.erase(key);
     unsent_.insert(key);
   }
   for (const Need& need : request.check) {
@@ -53,6 +55,8 @@ void CheckerProcess::check(const CheckResources& request) {
   }
   definitions_.insert(request.definitions.begin(), request.definitions.end());
   revalidate_.insert(request.revalidate.begin(), request.revalidate.end());
+  overlays_.insert(request.overlays.begin(), request.overlays.end());
+  for (const auto& [key, write] : request.records) records_.insert_or_assign(key, write);
   if (timer_ == Loop::kNoTimer) return child_ ? send() : start();
   if (!child_) post_undetermined();
 }
@@ -113,6 +117,8 @@ void CheckerProcess::send() {
         need == needs_.end() ? CheckResources{{}, {key}} : CheckResources{{need->second}, {}};
     if (definitions_.contains(key)) request.definitions[key] = definitions_.at(key);
     if (revalidate_.contains(key)) request.revalidate.insert(key);
+    if (overlays_.contains(key)) request.overlays.insert(key);
+    if (records_.contains(key)) request.records[key] = records_.at(key);
     const std::string packet = to_bytes(request);
     if (packet.size() > kMaxPacket) {
       sink_.post(
@@ -123,13 +129,15 @@ void CheckerProcess::send() {
       return;
     }
     revalidate_.erase(key);
+    overlays_.erase(key);
+    records_.erase(key);
   }
 }
 
 void CheckerProcess::receive() {
   read_log();
   ResourcesChecked event;
-  std::array<char, 1024> packet{};
+  std::array<char, 4096> packet{};
   for (int count = 0; count < kResultsPerEvent; ++count) {
     const ssize_t size = ::recv(socket_.get(), packet.data(), packet.size(), MSG_DONTWAIT);
     if (size < 0 && (errno == EAGAIN || errno == EINTR)) break;

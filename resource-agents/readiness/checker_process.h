@@ -50,6 +50,8 @@ class CheckerProcess final : public ResourceChecker {
   std::map<Digest, Need> needs_;
   std::map<Digest, DomainDefinition> definitions_;
   std::set<Digest> revalidate_;  // a subset of unsent_; see CheckResources
+  std::set<Digest> overlays_;    // likewise
+  std::map<Digest, UseRecordWrite> records_;  // likewise
   std::set<Digest> unsent_;  // to be checked if they are in needs_, and otherwise forgotten
   std::optional<ChildProcess> child_;
   Descriptor socket_;

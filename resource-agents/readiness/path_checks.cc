@@ -16,6 +16,7 @@
 #include <cerrno>
 #include <chrono>
 #include <climits>
+#include <cstdio>
 #include <cstdlib>
 #include <ctime>
 #include <filesystem>
@@ -33,6 +34,7 @@
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/storage_user.h"
 #include "clusterd/os/trusted_path.h"
+#include "resource-agents/readiness/record_file.h"
 
 namespace clusterd::readiness {
 namespace {
@@ -179,14 +181,24 @@ void identify_device(const struct statx& status, ResourceResult& result) {
   result.identity->place = result.identity->name;
 }
 
-// Returns the number of the device, or that of the multipath device of which it is one path.
-std::string device_number(const struct statx& status) {
-  const std::string own = fmt::format("{}:{}", status.stx_rdev_major, status.stx_rdev_minor);
+// Returns a value that is equal for all paths to the device whose directory in /sys is `device`.
+Digest device_identity(const fs::path& device) {
   std::error_code unreadable;
-  const fs::directory_iterator holder("/sys/dev/block/" + own + "/holders", unreadable);
+  const fs::directory_iterator holder(device / "holders", unreadable);
   const bool is_path = holder != fs::directory_iterator() &&
                        read_attribute(holder->path() / "dm/uuid").starts_with("mpath-");
-  return is_path ? read_attribute(holder->path() / "dev") : own;
+  if (is_path) return digest_of(read_attribute(holder->path() / "dev"));
+  const std::string file = read_attribute(device / "loop/backing_file");
+  if (!file.empty() && !file.ends_with(" (deleted)")) {
+    return digest_of("loop " + read_attribute(device / "loop/offset") + " " + file);
+  }
+  const std::string partition = read_attribute(device / "partition");
+  const fs::path disk = partition.empty() ? device : device / "..";
+  std::string wwid = read_attribute(disk / "wwid");
+  if (wwid.empty()) wwid = read_attribute(disk / "device/wwid");
+  // Vendors choose the other kinds of WWID freely, and do not always keep them unique.
+  const bool is_unique = wwid.starts_with("naa.6") || wwid.starts_with("uuid.");
+  return digest_of(is_unique ? wwid + "/" + partition : read_attribute(device / "dev"));
 }
 
 // Returns the bytes of the file's handle, or an empty string if its file system has none.
@@ -205,7 +217,7 @@ std::string handle_of(const std::optional<QemuUser>& user, const std::string& re
 // numbers are unreliable, only symbolic links are recognized.
 Digest local_identity(const std::optional<QemuUser>& user, const std::string& real,
                       const struct statx& status) {
-  if (S_ISBLK(status.stx_mode)) return digest_of(device_number(status));
+  if (S_ISBLK(status.stx_mode)) return device_identity(attributes_of(status));
   struct statfs file_system {};
   if (!call_as_either(user, [&] { return ::statfs(real.c_str(), &file_system) == 0; }) ||
       !has_stable_inodes(file_system)) {
@@ -224,6 +236,77 @@ std::optional<Digest> lasting_identity(const std::optional<QemuUser>& user, cons
   const std::string handle = handle_of(user, real);
   if (handle.empty() && birth_of(status) == 0) return std::nullopt;
   return digest_of(fmt::format("{} {} ", status.stx_ino, birth_of(status)) + handle);
+}
+
+// Adds the devices and files of which `device` is a part, so that a VM that writes to one of them
+// conflicts with it. Two parts of one device do not conflict.
+void add_containers(const std::optional<QemuUser>& user, const fs::path& device, int depth,
+                    std::set<Digest>& found) {
+  constexpr int kMaxDepth = 8;
+  std::vector<fs::path> below;
+  if (!read_attribute(device / "partition").empty()) below.push_back(device / "..");
+  std::error_code error;
+  for (fs::directory_iterator one(device / "slaves", error), end; one != end;
+       one.increment(error)) {
+    below.push_back(one->path());
+  }
+  for (const fs::path& container : below) {
+    found.insert(device_identity(container));
+    if (depth < kMaxDepth) add_containers(user, container, depth + 1, found);
+  }
+  const std::string file = read_attribute(device / "loop/backing_file");
+  struct statx status{};
+  if (!file.empty() &&
+      call_as_either(user, [&] { return fresh_status(AT_FDCWD, file.c_str(), status); })) {
+    found.insert(local_identity(user, file, status));
+  }
+}
+
+// Reads the use record of the file `real`, after the writes that the request asks for.
+std::optional<UseRecord> follow_use_record(const PathRequest& request, const std::string& real,
+                                           Digest place) {
+  const auto complain = [&](const char* doing) {
+    std::fprintf(stderr, "cannot %s of %s: %s\n", doing, real.c_str(),
+                 std::generic_category().message(errno).c_str());
+  };
+  const auto store = [&](const UseRecord& record) {
+    const auto write = [&] { return write_record_file(real, record); };
+    errno = EACCES;
+    const bool is_stored = leaves_shared_storage(request.path)
+                               ? request.user && call_as(*request.user, write)
+                               : call_as_either(request.user, write);
+    if (!is_stored) complain("write the use record");
+  };
+  if (request.record && (request.record->place == Digest{} || request.record->place == place)) {
+    store(request.record->record);
+  }
+  std::optional<UseRecord> record;
+  call_as_either(request.user, [&] { return (record = read_record_file(real)).has_value(); });
+  if (!request.is_declared || !record || record->written == ClusterTime{} ||
+      !record->successor.empty()) {
+    return record;
+  }
+  std::optional<std::string> overlay;
+  call_as_either(request.user, [&] {
+    return (overlay = find_newer_overlay(real, request.is_declared)).has_value();
+  });
+  if (!overlay) complain("look for an overlay");
+  record->successor = sanitize_line(overlay.value_or(""), kUseRecordText);
+  if (!record->successor.empty()) store(*record);
+  return record;
+}
+
+// A restore marks a disk as partial before it creates the file.
+std::optional<UseRecord> follow_missing_file(const PathRequest& request) {
+  const fs::path path(request.path);
+  std::array<char, PATH_MAX> directory{};
+  const auto resolve = [&] {
+    return ::realpath(path.parent_path().c_str(), directory.data()) != nullptr;
+  };
+  if (request.path.starts_with("/dev/") || !call_as_either(request.user, resolve)) return {};
+  PathRequest alone = request;
+  alone.is_declared = {};
+  return follow_use_record(alone, directory.data() / path.filename(), {});
 }
 
 bool is_image(const std::string& real, const struct statx& status) {
@@ -380,6 +463,9 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   std::string real;
   struct statx status {};
   ResourceResult result = check_access(request, real, status);
+  if (request.writable && real.empty() && result.cause == CheckCause::missing) {
+    result.use = follow_missing_file(request);
+  }
   if (!is_image(real, status)) return result;
   std::set<Digest> reads;
   if (result.cause == CheckCause::none) result = check_backing_chain(request, reads);
@@ -398,6 +484,8 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   }
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
+    add_containers(request.user, attributes_of(status), 0, result.reads);
+    result.reads.erase(disk);
     identify_device(status, storage);
     if (storage.identity) {
       result.file = storage.identity->name;
@@ -411,7 +499,13 @@ ResourceResult PathChecks::check(const PathRequest& request) {
     if (storage.identity) {
       storage.identity->place = digest_of(
           fmt::format("{} {} {}", storage.identity->place.value, status.stx_ino, birth_of(status)));
+      const auto probe = [&](const std::string& one, const std::string& other) {
+        return call_as_either(request.user, [&] { return shows_new_file(one, other); });
+      };
+      result.writes = aliases_.identify(real, storage.identity->name, disk, probe);
     }
+    result.use =
+        follow_use_record(request, real, storage.identity ? storage.identity->place : Digest{});
   }
   if (result.cause == CheckCause::none) {
     result.cause = storage.cause;

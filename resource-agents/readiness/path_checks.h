@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "clusterd/model/vm/readiness.h"
+#include "resource-agents/readiness/directory_aliases.h"
 
 namespace clusterd::readiness {
 
@@ -30,6 +31,10 @@ struct PathRequest {
   bool qcow2 = false;                       // its header names its backing file
   std::optional<QemuUser> user{};           // nullopt: not known, so a regular file is undetermined
   std::optional<std::uint64_t> min_free{};  // see describe_shortage()
+  std::optional<UseRecordWrite> record{};   // is written before the record is read
+  // If set, a newer overlay is recorded as the successor of the file. It returns whether a file is
+  // a disk of any VM.
+  std::function<bool(const std::string&)> is_declared{};
 };
 
 // Any thread may call check(), also concurrently.
@@ -51,6 +56,7 @@ class PathChecks {
   std::function<void()> pause_;
   std::mutex mutex_;
   std::set<Digest> renewed_;
+  DirectoryAliases aliases_;
 };
 
 // Returns the shortage of the file system that contains `path`. Returns nullopt if it has enough

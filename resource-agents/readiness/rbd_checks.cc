@@ -19,9 +19,15 @@ bool is_rbd_disk(const Need& need) {
 
 void RbdChecks::request(const CheckResources& request) {
   const std::lock_guard lock(mutex_);
-  for (const Digest key : request.forget) entries_.erase(key);
+  for (const Digest key : request.forget) {
+    entries_.erase(key);
+    records_.erase(key);
+  }
   for (const Need& need : request.check) {
     if (is_rbd_disk(need)) entries_.insert_or_assign(key_of(need), Entry{need, ++versions_});
+  }
+  for (const auto& [key, write] : request.records) {
+    if (entries_.contains(key)) records_.insert_or_assign(key, write.record);
   }
   interval_.reset();
 }
@@ -66,8 +72,10 @@ ResourceResult RbdChecks::check(const Need& disk, Instant now) {
       versions.push_back(entry.version);
     }
   }
+  std::map<Digest, UseRecord> records;
+  for (const Need& one : batch) records.insert(records_.extract(key_of(one)));
   lock.unlock();
-  const std::vector<ResourceResult> results = open_(batch);
+  const std::vector<ResourceResult> results = open_(batch, records);
   lock.lock();
   for (std::size_t i = 0; i < batch.size(); ++i) {
     const auto entry = entries_.find(key_of(batch[i]));

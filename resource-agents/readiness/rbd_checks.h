@@ -23,7 +23,9 @@ inline constexpr Duration kRbdCheckInterval{15 * 60 * 1000};
 class RbdChecks {
  public:
   // Returns one result for each disk. There is at least one, and all have the same credentials.
-  using Open = std::function<std::vector<ResourceResult>(const std::vector<Need>&)>;
+  // It first writes the use records, which are given by the keys of some of the disks.
+  using Open = std::function<std::vector<ResourceResult>(const std::vector<Need>&,
+                                                         const std::map<Digest, UseRecord>&)>;
 
   explicit RbdChecks(Open open) : open_(std::move(open)) {}
 
@@ -47,6 +49,7 @@ class RbdChecks {
   const Open open_;
   std::mutex mutex_;
   std::map<Digest, Entry> entries_;
+  std::map<Digest, UseRecord> records_;  // to be written before the next check
   std::uint64_t versions_ = 0;
   std::optional<Duration> interval_;  // of the present disks; nullopt until it is computed
 };

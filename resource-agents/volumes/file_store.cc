@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "clusterd/model/vm/stale_files.h"
+#include "clusterd/model/vm/use_record.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/trusted_path.h"
@@ -84,14 +85,16 @@ class FileVolume final : public VolumeStore {
     if (done && source != nullptr) done = source->fill(file.image, measure);
     if (done) done = block::allocate_first_block(file.image);
     if (done) done = block::sync_image(file.image);
-    return done ? publish() : done;
+    if (done) done = publish();
+    return done ? remove_record() : done;
   }
 
   Status remove() override {
     const block::ActingAs acting(image_.user);
     if (struct stat status{}; ::lstat(path(), &status) != 0 && errno == ENOENT) return ok_status();
     const Status unlocked = block::check_unlocked({.image = image_});
-    return unlocked ? unlink(image_.path) : unlocked;
+    const Status removed = unlocked ? unlink(image_.path) : unlocked;
+    return removed ? remove_record() : removed;
   }
 
  private:
@@ -101,6 +104,18 @@ class FileVolume final : public VolumeStore {
     const block::ActingAs acting(image_.user);
     if (::unlink(file.c_str()) == 0) return sync_directory_of(file);
     return errno == ENOENT ? ok_status() : system_error("cannot remove " + file, errno);
+  }
+
+  // A new volume must not inherit the use record of an earlier one. Another client of the storage
+  // may have replaced the directory of the records with a link.
+  Status remove_record() const {
+    const block::ActingAs acting(image_.user);
+    const std::filesystem::path record = use_record_path(image_.path);
+    const Descriptor records(
+        ::open(record.parent_path().c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    const bool is_gone =
+        !records || ::unlinkat(records.get(), record.filename().c_str(), 0) == 0 || errno == ENOENT;
+    return is_gone ? ok_status() : system_error("cannot remove " + record.native(), errno);
   }
 
   // Neither call replaces a file. NFS supports only the second one.

@@ -44,8 +44,10 @@ struct ObservedDevices {
   // The keys of the disks on which this daemon has seen a block job that can change their source,
   // with no removal of a device since.
   std::set<std::string> block_jobs{};
+  // By key: the destination of each block copy or commit that is ready for its pivot.
+  std::map<std::string, std::string> ready_copies{};
 
-  CLUSTERD_FIELDS(s.devices, s.saved, s.started_by, s.block_jobs);
+  CLUSTERD_FIELDS(s.devices, s.saved, s.started_by, s.block_jobs, s.ready_copies);
   friend bool operator==(const ObservedDevices&, const ObservedDevices&) = default;
 };
 

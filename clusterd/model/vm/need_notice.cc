@@ -39,6 +39,14 @@ Notice describe_need(const Need& need, CheckCause cause, const std::string& deta
       return notice::need_no_uplink(kind, need.name, detail);
     case CheckCause::different_storage:
       return notice::need_different_storage(need.name, vm);
+    case CheckCause::lacks_plan:
+      return notice::need_lacks_plan(need.name, detail, vm);
+    case CheckCause::replaced:
+      return notice::need_replaced(need.name, detail, vm);
+    case CheckCause::partly_restored:
+      return notice::need_partly_restored(need.name, vm);
+    case CheckCause::outdated_copy:
+      return notice::need_outdated_copy(need.name, vm);
   }
   return notice::need_undetermined(kind, need.name, detail);
 }

@@ -7,7 +7,7 @@ namespace clusterd {
 Readiness readiness_of(CheckCause cause) {
   if (cause == CheckCause::none) return Readiness::ready;
   if (cause <= CheckCause::timeout) return Readiness::unknown;
-  return cause == CheckCause::different_storage ? Readiness::different_storage : Readiness::failed;
+  return cause >= CheckCause::different_storage ? Readiness::different_storage : Readiness::failed;
 }
 
 Digest key_of(const Need& need) {

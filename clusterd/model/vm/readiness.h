@@ -22,6 +22,7 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disk_ids.h"
+#include "clusterd/model/vm/use_record.h"
 
 namespace clusterd {
 
@@ -73,14 +74,22 @@ enum class CheckCause : std::uint8_t {
   no_uplink,  // the VM would start, but could not reach the network
   // different_storage
   different_storage,
+  // The same, by the use record of a disk (V19). These do not prevent a restore.
+  lacks_plan,  // another cluster had the VM in the recovery plan that the detail names
+  replaced,    // by the disk that the detail names
+  partly_restored,
+  outdated_copy,
 };
 constexpr auto yaml_values(CheckCause) {
-  return schema::values_up_to<CheckCause::different_storage>(
+  return schema::values_up_to<CheckCause::outdated_copy>(
       "none", "storage_unproven", "contended", "undetermined", "timeout", "rejected", "in_use",
       "insufficient", "unreachable", "read_only", "no_access", "inactive", "missing", "no_uplink",
-      "different_storage");
+      "different_storage", "lacks_plan", "replaced", "partly_restored", "outdated_copy");
 }
 [[nodiscard]] Readiness readiness_of(CheckCause cause);
+[[nodiscard]] constexpr bool is_from_use_record(CheckCause cause) {
+  return cause > CheckCause::different_storage;
+}
 
 // Identifies a need in results and in the state.
 [[nodiscard]] Digest key_of(const Need& need);
@@ -191,10 +200,11 @@ struct VmReadiness {
   FlatMap<Digest, BridgeUplinks> uplinks{};  // by need
   Digest definition{};                       // the key of the need for the VM's present XML
   IdSet<NodeId> validating{};                // their libvirt has not validated that XML yet
+  KnownUses uses{};
 
   CLUSTERD_FIELDS(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases,
-                  s.uplinks, s.definition, s.validating);
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 10; }
+                  s.uplinks, s.definition, s.validating, s.uses);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 7 : 11; }
   friend bool operator==(const VmReadiness&, const VmReadiness&) = default;
 };
 
@@ -222,9 +232,11 @@ struct ReportReadiness {
     DiskFiles files{};                // those that differ from DiskRecord::files
     FlatMap<Digest, bool> uplinks{};  // by need; see ResourceResult::uplink
     bool validating = false;
+    std::optional<KnownUses> uses{};  // set if the sender changes them
 
-    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases, s.files, s.uplinks, s.validating);
-    static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 7; }
+    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases, s.files, s.uplinks, s.validating,
+                    s.uses);
+    static constexpr std::size_t known_at(std::uint32_t level) { return level < 4 ? 5 : 8; }
   };
   std::map<VmId, Vm> vms;
   std::uint32_t completed = 0;  // see NodeChecks
@@ -260,9 +272,11 @@ struct ResourceResult {
   std::optional<bool> uplink{};
   bool validating = false;  // libvirt has not validated the definition yet
   bool uses_nat = false;    // a libvirt network that hides its guests behind the host's address
+  // Of a writable disk, even a missing one; nullopt if it can carry none, or that is unreadable.
+  std::optional<UseRecord> use{};
 
   CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
-                  s.shortage, s.file, s.uplink, s.validating, s.uses_nat);
+                  s.shortage, s.file, s.uplink, s.validating, s.uses_nat, s.use);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 
@@ -291,7 +305,11 @@ struct CheckResources {
 
   std::set<Digest> revalidate{};  // those definitions for which an earlier result does not suffice
 
-  CLUSTERD_FIELDS(s.check, s.forget, s.definitions, s.revalidate);
+  // For needs in `check`. Both precede the check once, and only its result shows their effect.
+  std::map<Digest, UseRecordWrite> records{};
+  std::set<Digest> overlays{};  // an overlay that is newer than the file becomes its successor
+
+  CLUSTERD_FIELDS(s.check, s.forget, s.definitions, s.revalidate, s.records, s.overlays);
 };
 
 }  // namespace clusterd

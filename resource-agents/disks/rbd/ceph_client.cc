@@ -67,6 +67,24 @@ Result<Pool> open_pool(rados_t cluster, const std::string& name) {
   return Pool(pool, rados_ioctx_destroy);
 }
 
+std::string record_object(const std::string& image) {
+  return "clusterd_record." + image.substr(image.rfind('/') + 1);
+}
+
+Result<Pool> open_pool_with(rados_t cluster, const std::string& image) {
+  rados_ioctx_t pool = nullptr;
+  const int result = open_pool_of(cluster, image, pool);
+  if (result < 0) return failure("open the pool of " + image, result);
+  return Pool(pool, rados_ioctx_destroy);
+}
+
+// A new image must not inherit the use record of an earlier one with its name.
+Status remove_record(const Pool& pool, const std::string& image) {
+  const int result = rados_remove(pool.get(), record_object(image).c_str());
+  return result < 0 && result != -ENOENT ? failure("remove the record of " + image, result)
+                                         : ok_status();
+}
+
 class Image {
  public:
   Image() = default;
@@ -269,6 +287,40 @@ Result<OpenResult> CephClient::try_open(const std::string& image) {
   return status.error();
 }
 
+Result<std::string> CephClient::fsid() {
+  Buffer id{};
+  const int result = rados_cluster_fsid(cluster_, id.data(), id.size());
+  if (result < 0) return failure("read the id of the cluster", result);
+  return std::string(id.data());
+}
+
+Result<std::string> CephClient::read_record(const std::string& image) {
+  const auto pool = open_pool_with(cluster_, image);
+  if (!pool) return pool.error();
+  Buffer text{};
+  const int size =
+      rados_read(pool.value().get(), record_object(image).c_str(), text.data(), text.size(), 0);
+  if (size < 0 && size != -ENOENT) return failure("read the record of " + image, size);
+  const std::string_view stored(text.data(), static_cast<std::size_t>(std::max(size, 0)));
+  return std::string(stored.substr(0, stored.find('\n')));
+}
+
+Status CephClient::write_record(const std::string& image, const std::string& text) {
+  const auto stored = read_record(image);
+  const auto pool = stored ? open_pool_with(cluster_, image) : stored.error();
+  if (!pool) return pool.error();
+  // The first field names the format, and the second one is the time in a fixed width.
+  const std::size_t time = text.find('\t') + 1;
+  const std::size_t end = text.find('\t', time);
+  if (stored.value().starts_with(text.substr(0, time)) &&
+      stored.value().substr(0, end) > text.substr(0, end)) {
+    return ok_status();
+  }
+  const int result =
+      rados_write_full(pool.value().get(), record_object(image).c_str(), text.data(), text.size());
+  return result < 0 ? failure("write the record of " + image, result) : ok_status();
+}
+
 Result<PoolSpace> CephClient::space_of(const std::string& name) {
   const auto pool = open_pool(cluster_, name);
   if (!pool) return pool.error();
@@ -327,7 +379,8 @@ Status CephClient::rename(const std::string& name, const std::string& from, cons
   const auto pool = open_pool(cluster_, name);
   if (!pool) return pool.error();
   const int result = rbd_rename(pool.value().get(), from.c_str(), to.c_str());
-  return result < 0 ? failure("rename " + from + " to " + to, result) : ok_status();
+  return result < 0 ? failure("rename " + from + " to " + to, result)
+                    : remove_record(pool.value(), to);
 }
 
 // Format 2 needs no protected snapshot, and is understood since Ceph 13.
@@ -373,7 +426,9 @@ Result<bool> CephClient::remove(const std::string& name, const std::string& imag
   }
   if (result < 0 && result != -ENOENT && result != -EBUSY)
     return failure("remove " + image, result);
-  return result != -EBUSY;
+  if (result == -EBUSY) return false;
+  if (const Status gone = remove_record(pool.value(), image); !gone) return gone.error();
+  return true;
 }
 
 // `max_avail` is what the pool can take until its first OSD is full.

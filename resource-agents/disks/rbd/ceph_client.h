@@ -61,6 +61,13 @@ class CephClient {
   [[nodiscard]] rados_t cluster() const { return cluster_; }
   // Opens and closes an image, or its snapshot. Fails if Ceph gives no definite answer.
   [[nodiscard]] Result<OpenResult> try_open(const std::string& image);
+  // Returns the id of the Ceph cluster.
+  [[nodiscard]] Result<std::string> fsid();
+  // Returns the use record (V19) of an image, which may be missing, or an empty string if it has
+  // none. The record is an object beside the image, whose own metadata would need its lock.
+  [[nodiscard]] Result<std::string> read_record(const std::string& image);
+  // Replaces the record, unless the stored one is later.
+  [[nodiscard]] Status write_record(const std::string& image, const std::string& text);
   // Returns the space of each pool, by its id. Pools are missing until a Ceph manager has reported
   // them. Fails if the monitors deny the query, take over a second, or send an invalid reply.
   [[nodiscard]] Result<std::map<std::int64_t, PoolSpace>> pool_space();

@@ -19,6 +19,7 @@ using namespace clusterd;
 
 constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONFIG IMAGE...
        clusterd-rbd open USER MONITORS CONFIG IMAGE...
+       clusterd-rbd record USER MONITORS CONFIG IMAGE TEXT [IMAGE TEXT]...
        clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
        clusterd-rbd space USER MONITORS CONFIG POOL
        clusterd-rbd list USER MONITORS CONFIG POOL
@@ -38,7 +39,10 @@ inspect  Prints "permitted" or "denied", for the permission to blocklist. Then p
 open     Prints "rejected" if Ceph rejects the user or the key. Otherwise opens each image
          read-only, and prints one line for it: "opened", "missing", "denied", or "error" and a
          message. "opened" is followed by the size, the free bytes and the name of the pool, if
-         Ceph reports them. Changes nothing.
+         Ceph reports them. If the use record is readable, a tab, the id of the Ceph cluster, a tab
+         and the record follow. Changes nothing.
+record   Stores each text as the use record of its image, unless that has a later one, and prints
+         "recorded".
 release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
 space    Prints the size and the free bytes of the pool, or zeros if Ceph does not report them.
@@ -84,6 +88,8 @@ const char* word_for(rbd::Access access) {
 Status open_images(rbd::CephClient& ceph, const std::vector<std::string>& images) {
   const auto pools = ceph.pool_space();
   if (!pools) std::cerr << pools.error().message << std::endl;
+  const auto fsid = ceph.fsid();
+  if (!fsid) return fsid.error();
   for (const std::string& image : images) {
     const auto opened = ceph.try_open(image);
     if (!opened) {
@@ -95,9 +101,23 @@ Status open_images(rbd::CephClient& ceph, const std::vector<std::string>& images
       const rbd::PoolSpace& pool = pools.value().at(opened.value().data_pool);
       std::cout << ' ' << pool.size << ' ' << pool.free << ' ' << pool.name;
     }
+    // The engine treats a record that cannot be read as unknown.
+    if (const auto record = ceph.read_record(image)) {
+      std::cout << '\t' << fsid.value() << '\t' << record.value();
+    }
     std::cout << std::endl;
   }
   return ok_status();
+}
+
+Status write_records(rbd::CephClient& ceph, const std::vector<std::string>& given) {
+  Status first = ok_status();
+  for (std::size_t i = 0; i + 1 < given.size(); i += 2) {
+    const Status written = ceph.write_record(given[i], given[i + 1]);
+    if (first) first = written;
+  }
+  if (first) std::cout << "recorded" << std::endl;
+  return first;
 }
 
 Status release(rbd::CephClient& ceph, const std::string& image, const std::string& client) {
@@ -151,6 +171,7 @@ Status clone_image(rbd::CephClient& ceph, const std::vector<std::string>& given)
 bool is_valid_call(const std::string& action, std::size_t arguments) {
   if (action == "inspect" || action == "open") return arguments >= 1;
   if (action == "release" || action == "remove") return arguments == 2;
+  if (action == "record") return arguments >= 2 && arguments % 2 == 0;
   if (action == "describe") return arguments >= 2;
   if (action == "clone") return arguments == 6;
   if (action == "heartbeat" || action == "list") return arguments == 1;
@@ -161,6 +182,7 @@ Status run(rbd::CephClient& ceph, const std::string& action,
            const std::vector<std::string>& given) {
   if (action == "inspect") return inspect(ceph, given);
   if (action == "open") return open_images(ceph, given);
+  if (action == "record") return write_records(ceph, given);
   if (action == "release") return release(ceph, given[0], given[1]);
   if (action == "space") return print_space(ceph, given[0]);
   if (action == "list") return print_images(ceph, given[0]);

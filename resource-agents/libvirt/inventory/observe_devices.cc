@@ -25,8 +25,10 @@ Result<std::optional<ObservedDevices>> devices_in(const char* xml, const std::st
     return Error{origin + " is not valid domain XML"};
   }
   domain::show_declared_disks(document.child("domain"));
-  return std::optional(ObservedDevices{domain::read_running_devices(document.child("domain")),
-                                       saved, read_domain_facts(xml).started_by});
+  ObservedDevices observed{domain::read_running_devices(document.child("domain")), saved,
+                           read_domain_facts(xml).started_by};
+  observed.ready_copies = domain::read_ready_copies(document.child("domain"));
+  return std::optional(std::move(observed));
 }
 
 Result<std::optional<ObservedDevices>> active_devices(Session& session, virDomainPtr domain) {

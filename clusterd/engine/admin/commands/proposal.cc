@@ -18,6 +18,7 @@
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -33,7 +34,9 @@ void project_instant_restores(ClusterState& copy) {
     start_restored_vm(restored);
     // The restore creates lost disks again, so their absence must not prevent it.
     for (const auto& node : copy.nodes) {
-      if (disk_readiness(copy, restored, node.first) != Readiness::failed) continue;
+      const NeedProblems& problems = restored.readiness.unready.get(node.first);
+      const bool is_refused = !problems.empty() && is_from_use_record(problems.front().cause);
+      if (!is_refused && disk_readiness(copy, restored, node.first) != Readiness::failed) continue;
       restored.readiness.unready.erase(node.first);
       restored.readiness.ready.insert(node.first);
     }

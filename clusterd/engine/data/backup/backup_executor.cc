@@ -16,6 +16,8 @@
 namespace clusterd {
 namespace {
 
+constexpr Duration kUseRecordWait{10000};
+
 // Returns the job if the log assigns it to this boot, and otherwise nullptr.
 const BackupJob* own_job(const StepContext& context, const OpId& id) {
   const auto& jobs = context.state().backups.jobs;
@@ -76,7 +78,7 @@ void BackupExecutor::on(StepContext& context, const BackupJobEnded& event) {
   if (event.result.error && local.cancelled) local.end->result.error = local.cancelled;
 }
 
-void BackupExecutor::reconcile(StepContext& context, bool fenced) {
+void BackupExecutor::reconcile(StepContext& context, bool fenced, const VmTest& is_unmarked) {
   const ClusterState& state = context.state();
   if (!cleanup_since_ && (!state.config.repositories.empty() || !state.backups.jobs.empty())) {
     cleanup_since_ = context.now();
@@ -84,7 +86,11 @@ void BackupExecutor::reconcile(StepContext& context, bool fenced) {
   }
   for (const auto& [id, job] : state.backups.jobs) {
     if (fenced || !context.synced() || jobs_.contains(id) || !own_job(context, id)) continue;
-    if (job.writes_disks()) {
+    const ClusterTime limit = job.run->since + kUseRecordWait;
+    if (job.writes_disks() && !is_snapshot_job(job.task.kind) && is_unmarked &&
+        context.cluster_now() < limit && is_unmarked(*job.task.vm)) {
+      context.wake_at(limit);
+    } else if (job.writes_disks()) {
       try_begin_writer(context, id, job);
     } else {
       try_begin(context, id, job);

@@ -1,6 +1,7 @@
 // BackupExecutor runs the jobs that the log assigns to this node, and reports their results.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -27,8 +28,11 @@ class BackupExecutor {
 
   // Begins, cancels and reports jobs. `fenced` means that this boot was confirmed dead (R21). Call
   // it before VM operations are dispatched. Also removes unused bitmaps. Takes O(open jobs), and
-  // after a log entry O(VMs that may have such bitmaps).
-  void reconcile(StepContext& context, bool fenced);
+  // after a log entry O(VMs that may have such bitmaps). A restore waits briefly while
+  // `is_unmarked` returns true for its VM, so that the use records of its disks are written first
+  // (V19).
+  using VmTest = std::function<bool(const VmId&)>;
+  void reconcile(StepContext& context, bool fenced, const VmTest& is_unmarked = {});
 
   // Returns whether a start, a stop or a migration must not begin yet, because a capture of the VM
   // is being ended. If so, it requests a step for the end of the wait.

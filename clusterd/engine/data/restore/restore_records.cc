@@ -8,6 +8,7 @@
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/readiness/use_records.h"
 #include "clusterd/engine/vm/volumes/missing_records.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/restore.h"
@@ -103,6 +104,7 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   vm.guest_off = false;
   // Another node may have an outdated disk of the same name on other storage (R33).
   if (!active_on(vm) && !reverts) adopt_storage(state, id, node);
+  if (!reverts) accept_use_records(state, vm);
   forget_partial_disks(state, destinations_of(restore.order));
   demand_durable(state);
 }
@@ -153,6 +155,7 @@ void note_replaced_disks(ClusterState& state, const VmId& id,
   if (domain == nullptr) return;
   vm->second.definition.missed.clear();
   ++vm->second.disks.lineage;
+  accept_use_records(state, vm->second);
   forget_partial_disks(state, written != nullptr ? *written : exclusive_disks(domain->devices));
 }
 

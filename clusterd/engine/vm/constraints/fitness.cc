@@ -145,6 +145,8 @@ constexpr Row kRows[] = {
      o, X, X, o, o, o, o, o, o, o, o, o, o, o},
     {"A disk is on other storage than the VM last used", node_checks::same_storage, {has_findings},
      X, X, X, X, o, X, X, X, X, o, X, X, o, o},
+    {"The use record of a disk forbids a start", node_checks::current_disks, {has_findings},
+     X, X, X, X, o, L, X, X, L, o, X, X, o, o},
     {"The node is not the primary of a mirror", node_checks::open_storage, {has_limited_storage},
      o, o, o, o, o, A, X, X, o, o, X, o, o, o},
     // An outdated copy would silently replace good data in a repository or at another site.

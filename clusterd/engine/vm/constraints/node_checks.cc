@@ -98,6 +98,12 @@ Exclusion with_findings(const PlacementVm& vm, const PlacementNode& node, Detail
   });
 }
 
+// A node reports no such finding for a VM if the marker shows that it has different storage.
+bool has_record_finding(const PlacementVm& vm, const PlacementNode& node) {
+  const NeedProblems& problems = vm.state().readiness.unready.get(node.id);
+  return !problems.empty() && is_from_use_record(problems.front().cause);
+}
+
 std::optional<Exclusion> with_condition(const PlacementNode& node,
                                         const std::optional<ConditionKey>& key, Detail detail) {
   if (!key) return std::nullopt;
@@ -260,6 +266,13 @@ std::optional<Exclusion> trusted_storage(const PlacementVm& vm, const PlacementN
 std::optional<Exclusion> same_storage(const PlacementVm& vm, const PlacementNode& node,
                                       Detail detail) {
   if (readiness_on(vm.state(), node.id) != Readiness::different_storage) return std::nullopt;
+  if (has_record_finding(vm, node)) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+std::optional<Exclusion> current_disks(const PlacementVm& vm, const PlacementNode& node,
+                                       Detail detail) {
+  if (!has_record_finding(vm, node)) return std::nullopt;
   return with_findings(vm, node, detail);
 }
 

@@ -25,7 +25,7 @@ Check shared_file_systems;
 Check running_machine, running_topology;  // a running guest keeps its hardware
 
 // The results of the node's readiness checks (R33).
-Check same_storage, proven_disks, working_disks, passed_checks, known_readiness;
+Check same_storage, current_disks, proven_disks, working_disks, passed_checks, known_readiness;
 Check connected_bridges;
 
 // Unlike a readiness check, neither of these can be a false alarm.

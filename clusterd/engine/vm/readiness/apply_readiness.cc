@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/readiness/shared_file_systems.h"
 #include "clusterd/engine/vm/readiness/uplinks.h"
+#include "clusterd/engine/vm/readiness/use_records.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -30,7 +31,7 @@ void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep kee
   }
   const auto filter = [&](NodeId, NeedProblems& problems) {
     std::erase_if(problems, [&](const NeedProblem& problem) {
-      return problem.cause != CheckCause::different_storage || !keep(problem.need);
+      return problem.cause < CheckCause::different_storage || !keep(problem.need);
     });
   };
   if (!only) return known.unready.edit_each(filter);
@@ -65,6 +66,10 @@ void follow_needs(ClusterState& state, VmState& vm) {
   });
   known.aliases = std::move(aliases);
   erase_if(known.uplinks, [&](const auto& bridge) { return !needs.contains(bridge.first); });
+  erase_if(known.uses.written, [&](const auto& disk) {
+    return std::ranges::none_of(
+        needs, [&](const auto& need) { return digest_of(need.second.name) == disk.first; });
+  });
   inherit_former_storage(state, vm, needs);
 }
 
@@ -196,11 +201,15 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     }
     follow_repair(state, vm->second, entry.sender, report.problems);
     VmReadiness& known = vm->second.readiness;
+    if (report.uses && keeps_records(vm->second, {entry.sender, member->boot})) {
+      known.uses = *report.uses;
+      ++known.version;
+    }
     if (has_timeout(known.unready.get(entry.sender)) && !has_timeout(report.problems)) {
       state.nodes.at(entry.sender).storage_recovered_at = state.time;
     }
     // After a power loss of all hosts, a check that hangs could not repeat this finding.
-    if (!report.problems.empty() && report.problems[0].cause == CheckCause::different_storage) {
+    if (!report.problems.empty() && report.problems[0].cause >= CheckCause::different_storage) {
       demand_durable(state);
     }
     if (report.problems.empty()) {
@@ -233,6 +242,7 @@ void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
   VmReadiness& known = vm.readiness;
   known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {},
            {},          known.aliases,     known.uplinks,          known.definition};
+  accept_use_records(state, vm);
   for (const auto& [other, unused] : state.nodes) {
     if (other != node && known.accepted) known.unready.insert_or_assign(other, barred);
   }

@@ -171,6 +171,7 @@ bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& 
 
 bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
   if (!conclusion.files.empty()) return false;
+  if (conclusion.uses) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.validating != vm.readiness.validating.contains(self)) return false;
   if (conclusion.uplinks != reported_uplinks(vm.readiness, self)) return false;

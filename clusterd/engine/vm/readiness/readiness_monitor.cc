@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "clusterd/engine/vm/readiness/conclusion.h"
 #include "clusterd/engine/vm/readiness/uplinks.h"
 
@@ -29,7 +30,7 @@ Duration pause_for_validations(const ClusterState& state) {
 // A delay is safe if the state is no more optimistic than the conclusion. A node without any
 // conclusion counts as `unknown`, and may receive the VM.
 bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
-  if (!conclusion.files.empty()) return false;
+  if (!conclusion.files.empty() || conclusion.uses) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (!is_check_pending(vm, self) && conclusion.uplinks != reported_uplinks(vm.readiness, self)) {
     return false;
@@ -47,7 +48,8 @@ DomainDefinition definition_of(const ClusterState& state, const VmState& vm) {
 
 bool doubts_storage(const NeedProblem& problem) {
   return problem.cause == CheckCause::storage_unproven ||
-         problem.cause == CheckCause::different_storage;
+         problem.cause == CheckCause::different_storage ||
+         problem.cause == CheckCause::outdated_copy;
 }
 
 }  // namespace
@@ -93,7 +95,7 @@ void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Bod
   if (const auto* report = std::get_if<ReportReadiness>(&body)) {
     if (sender == self) resend_at_.reset();
     for (const auto& [id, conclusion] : report->vms) {
-      if (conclusion.storage) changed_.add(id);
+      if (conclusion.storage || conclusion.uses) changed_.add(id);
       // The reference of a <shareable/> disk also passes to other VMs.
       const auto watched = vms_.find(id);
       if (conclusion.storage && watched != vms_.end() && !watched->second.shareable.empty()) {
@@ -151,7 +153,19 @@ bool ReadinessMonitor::delays(StepContext& context, const VmId& id) const {
   const auto watched = vms_.find(id);
   const bool is_followed = watched != vms_.end() && !queued_.contains(id);
   bool is_checking = false;
-  for (const auto& [key, need] : needs_of(context.state(), vm)) {
+  const Needs needs = needs_of(context.state(), vm);
+  for (const RecordedDisk& disk : recorded_disks(context.state(), vm, needs)) {
+    const auto result = results_.find(disk.key);
+    const bool is_known = result != results_.end();
+    if (is_known && !result->second.use && result->second.cause == CheckCause::none) continue;
+    if (!is_followed || !is_known || awaited_.contains(disk.key)) {
+      is_checking = true;
+    } else if (record_problem(context.state(), id, self.node, disk, result->second) &&
+               readiness_on(vm, self.node) != Readiness::different_storage) {
+      return true;
+    }
+  }
+  for (const auto& [key, need] : needs) {
     if (!needs_same_storage(need) || is_mirror_need(need)) continue;
     if (!is_followed || awaited_.contains(key) || !results_.contains(key)) {
       is_checking = true;
@@ -174,6 +188,75 @@ bool ReadinessMonitor::delays(StepContext& context, const VmId& id) const {
   if (context.now() >= limit) return false;
   context.wake_at(limit);
   return true;
+}
+
+bool ReadinessMonitor::delays_restore(const ClusterState& state, const VmId& id,
+                                      NodeId self) const {
+  const VmState& vm = state.vms.at(id);
+  return std::ranges::any_of(
+      recorded_disks(state, vm, needs_of(state, vm)), [&](const RecordedDisk& disk) {
+        const auto result = results_.find(disk.key);
+        if (result == results_.end()) return awaited_.contains(disk.key) || queued_.contains(id);
+        return result->second.use &&
+               (queued_.contains(id) || unreported_.contains(id) || awaited_.contains(disk.key) ||
+                readiness_on(vm, self) == Readiness::different_storage);
+      });
+}
+
+void ReadinessMonitor::follow_switches(StepContext& context, const DomainCache& domains,
+                                       const VmScope& changed) {
+  const ClusterState& state = context.state();
+  changed.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
+    if (!vms_.contains(id)) return;
+    const CachedDomain* domain = domains.find(id);
+    const bool is_held = vm.holders.contains(context.self_boot());
+    if (is_held && (domain == nullptr || !domain->devices)) return;
+    if (!keeper_.set_successors(id, is_held ? find_successors(vm, *domain->devices) : Successors{}))
+      return;
+    write_records(context, id, needs_of(state, vm), vm.readiness.storage);
+  });
+}
+
+void ReadinessMonitor::follow_records(const StepContext& context, const VmId& id,
+                                      const Needs& needs, const Watched& before,
+                                      CheckResources& request) {
+  const VmState& vm = context.state().vms.at(id);
+  Watched& now = vms_.at(id);
+  now.doubted = before.doubted || doubted_.contains(id);
+  // A VM that starts again at once gets its record then, which a late write could replace.
+  const bool has_stopped = before.held && vm.holders.empty() && !should_run(vm);
+  if ((now.active && !before.active) || has_stopped) keeper_.renew(id);
+  const bool recovers = now.held && !before.held && !has_guest(vm) &&
+                        ended_with_node(vm.next_cause) && !vm.readiness.uses.accepted;
+  const auto& logged = vm.readiness.uses.written;
+  for (const RecordedDisk& disk : recorded_disks(context.state(), vm, needs)) {
+    const auto expected = logged.find(disk.name);
+    if (expected == logged.end()) continue;
+    if (recovers && !vm.disks.restore) request.overlays.insert(disk.key);
+    // Only a result that is later than the log entry can show that the disk is outdated.
+    const auto result = results_.find(disk.key);
+    const bool is_behind = result == results_.end() || !result->second.use ||
+                           result->second.use->written < expected->second;
+    if (recovers || (now.version != before.version && is_behind)) {
+      request.check.insert(needs.at(disk.key));
+    }
+  }
+}
+
+std::optional<Digest> ReadinessMonitor::write_records(StepContext& context, const VmId& id,
+                                                      const Needs& needs,
+                                                      const StorageReference& reference) {
+  const auto disks = recorded_disks(context.state(), context.state().vms.at(id), needs);
+  CheckResources request;
+  request.records = keeper_.take_writes(context, id, disks, results_, reference);
+  if (request.records.empty()) return std::nullopt;
+  for (const auto& [key, write] : request.records) {
+    request.check.insert(needs.at(key));
+    awaited_.insert(key);
+  }
+  const Digest first = request.records.begin()->first;
+  context.emit(std::move(request));
+  return first;
 }
 
 std::optional<Need> ReadinessMonitor::need_of(const ClusterState& state, Digest key) const {
@@ -286,6 +369,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     unreported_.erase(id);
     deferred_.erase(id);
     validated_.erase(id);
+    keeper_.forget(id);
     return false;
   }
   const VmState& vm = found->second;
@@ -325,6 +409,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
       if (need.kind == NeedKind::definition && check_all) request.revalidate.insert(key);
     }
   }
+  follow_records(context, id, needs, before, request);
   unreported_.insert(id);
   return moved && now.huge_pages;
 }
@@ -409,8 +494,21 @@ void ReadinessMonitor::report(StepContext& context) {
     }
     const Needs needs = needs_of(state, vm);
     auto conclusion = conclude(vm, self, needs, results_, ahead[*id]);
+    // The marker has not shown the other node's renewal, so that node may have a copy from this
+    // run.
+    if (std::exchange(vms_.at(*id).doubted, false) && !conclusion.storage && has_guest(vm)) {
+      keeper_.renew(*id);
+    }
+    const StorageReference& reference =
+        conclusion.storage ? *conclusion.storage : vm.readiness.storage;
+    if (const auto written = write_records(context, *id, needs, reference)) {
+      blocked_[*written].insert(*id);
+      id = unreported_.erase(id);
+      continue;
+    }
     if (state.feature_level >= 4) {
       add_uplinks_and_validation(conclusion, vm, self.node, needs, results_);
+      add_record_findings(conclusion, state, *id, self, recorded_disks(state, vm, needs), results_);
     }
     conclusion.aliases = std::get<DiskAliases>(std::move(aliases));
     conclusion.files = changed_files(state, vm, self.node, results_);

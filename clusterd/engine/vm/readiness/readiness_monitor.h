@@ -13,8 +13,11 @@
 #include "clusterd/engine/kernel/vm_scope.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/readiness/record_keeper.h"
 
 namespace clusterd {
+
+class DomainCache;
 
 class ReadinessMonitor {
  public:
@@ -33,6 +36,12 @@ class ReadinessMonitor {
   // disks are being checked again, for at most kResourceCheckTimeout, or that check has found
   // different storage, which is not in the state yet. Precondition: the VM has an open operation.
   [[nodiscard]] bool delays(StepContext& context, const VmId& id) const;
+  // Returns whether the use records of the VM's disks may not show yet that its restore on this
+  // node has begun (V19).
+  [[nodiscard]] bool delays_restore(const ClusterState& state, const VmId& id, NodeId self) const;
+  // Writes to the use records of this node's VMs that their guests are switched to other disks. It
+  // needs no quorum. `changed` has the VMs that may have changed in `domains` or in the replica.
+  void follow_switches(StepContext& context, const DomainCache& domains, const VmScope& changed);
   // Returns whether the need with this key is being checked.
   [[nodiscard]] bool watches(Digest key) const { return users_.contains(key); }
   // Returns the need with this key, or nullopt if no VM has it.
@@ -45,7 +54,7 @@ class ReadinessMonitor {
                   s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
                   s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_,
                   s.waiting_, s.recheck_at_, s.is_quorum_node_, s.feature_level_, s.validated_,
-                  s.validated_due_, s.validating_);
+                  s.validated_due_, s.validating_, s.keeper_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -59,10 +68,11 @@ class ReadinessMonitor {
     bool active = false;   // on this node
     bool waiting = false;  // for a node
     bool huge_pages = false;
-    Instant held_since;  // as far as this daemon knows
+    Instant held_since;    // as far as this daemon knows
+    bool doubted = false;  // by another node, since this node last drew its conclusion
 
     CLUSTERD_FIELDS(s.needs, s.shareable, s.version, s.recorder, s.failed_starts, s.held, s.active,
-                    s.waiting, s.huge_pages, s.held_since);
+                    s.waiting, s.huge_pages, s.held_since, s.doubted);
   };
 
   void recheck_waiting_vms(StepContext& context);
@@ -73,6 +83,12 @@ class ReadinessMonitor {
   [[nodiscard]] std::set<VmId> conflicting_vms(Digest need) const;
   // Returns the VM's aliases, or the need whose result must arrive before the VM has a conclusion.
   [[nodiscard]] std::variant<DiskAliases, Digest> find_aliases(const VmId& id) const;
+  // Adds the checks of the use records that follow_vm() needs. `before` is its former Watched.
+  void follow_records(const StepContext& context, const VmId& id, const Needs& needs,
+                      const Watched& before, CheckResources& request);
+  // Requests the writes of use records that are due. Returns one of their needs, if there are any.
+  std::optional<Digest> write_records(StepContext& context, const VmId& id, const Needs& needs,
+                                      const StorageReference& reference);
   void report(StepContext& context);
   [[nodiscard]] bool is_idle() const;
   [[nodiscard]] std::map<VmId, std::uint64_t> huge_pages_ahead(const ClusterState& state) const;
@@ -100,6 +116,7 @@ class ReadinessMonitor {
   std::set<VmId> validated_;           // their XML was accepted, which waits until validated_due_
   Instant validated_due_;
   std::set<Digest> validating_;  // the needs whose results have ResourceResult::validating
+  RecordKeeper keeper_;
 };
 
 }  // namespace clusterd

@@ -17,7 +17,7 @@ struct Images {
   int logins = 0;
   CheckCause outcome = CheckCause::none;
   std::function<void()> during_login = [] {};
-  RbdChecks checks{[this](const std::vector<Need>& batch) {
+  RbdChecks checks{[this](const std::vector<Need>& batch, const auto&) {
     ++logins;
     during_login();
     return std::vector<ResourceResult>(batch.size(), ResourceResult{outcome});
