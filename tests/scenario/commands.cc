@@ -328,6 +328,9 @@ void Player::add_world() {
   commands_["slow-heartbeats"] = [this](const Words& w) {
     node(word(w, 1)).heartbeat().set_delay(span(word(w, 2)));
   };
+  commands_["use-records"] = [this](const Words&) {
+    cluster().env().use_records.try_emplace(NodeId());
+  };
   commands_["need"] = [this](const Words& w) {
     using enum sim::SimNeedFault;
     std::optional<sim::SimNeedFault> fault;
@@ -335,6 +338,8 @@ void Player::add_world() {
       fault = no_uplink;
     } else if (w[3] == "isolated" || w[3] == "slow") {
       fault = w[3] == "slow" ? slow : isolated;
+    } else if (w[3] == "clone") {
+      fault = sim::SimNeedFault::clone;
     } else if (w[3] != "ok") {
       fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
     }

@@ -17,6 +17,10 @@ std::optional<SimNeedFault> need_fault_on(const SimEnv& env, NodeId node, NeedKi
   return found == env.need_faults.end() ? std::nullopt : std::optional(found->second);
 }
 
+bool is_copy(std::optional<SimNeedFault> fault) {
+  return fault == SimNeedFault::copy || fault == SimNeedFault::clone;
+}
+
 std::pair<NeedKind, SimNeedFault> draw_need_fault(Prng& prng) {
   if (prng.chance(150)) return {NeedKind::definition, SimNeedFault::missing};
   const NeedKind kind = prng.chance(500) ? NeedKind::bridge : NeedKind::writable_file;
@@ -82,7 +86,10 @@ void SimChecker::check(const CheckResources& request) {
   for (const Digest key : request.forget) watched_.erase(key);
   bool hangs = false;
   for (const Need& need : request.check) {
-    watched_[key_of(need)] = {need};
+    const Digest key = key_of(need);
+    Watched& watched = watched_[key];
+    watched = {need, std::nullopt, watched.write};
+    if (request.records.contains(key)) watched.write = request.records.at(key);
     hangs = hangs || need_fault_on(env_, host_.id, need.kind) == SimNeedFault::hung;
   }
   run_after(hangs ? SimTime(kResourceCheckTimeout) : env_.between(Duration(1), Duration(50)),
@@ -94,6 +101,9 @@ void SimChecker::set_fault(NeedKind kind, std::optional<SimNeedFault> fault, boo
   is_unnoticed_ = is_unnoticed;
   env_.need_faults.erase({host_.id, kind});
   if (fault) env_.need_faults[{host_.id, kind}] = *fault;
+  if (is_copy(fault) && !env_.use_records.empty()) {
+    env_.use_records[host_.id] = env_.use_records.at(NodeId());
+  }
   repeat_soon();
 }
 
@@ -107,7 +117,7 @@ void SimChecker::run_after(SimTime delay, bool repeats) {
     ResourcesChecked event;
     for (auto& [key, watched] : watched_) {
       if (is_unnoticed_ && watched.reported) continue;
-      const ResourceResult result = result_of(watched.need);
+      const ResourceResult result = result_of(watched.need, std::exchange(watched.write, {}));
       if (std::exchange(watched.reported, result) != result) event.results[key] = result;
     }
     if (!event.results.empty()) post_(std::move(event));
@@ -115,7 +125,7 @@ void SimChecker::run_after(SimTime delay, bool repeats) {
   });
 }
 
-ResourceResult SimChecker::result_of(const Need& need) {
+ResourceResult SimChecker::result_of(const Need& need, std::optional<UseRecordWrite> write) {
   const auto fault = need_fault_on(env_, host_.id, need.kind);
   if (fault == SimNeedFault::hung) return {CheckCause::timeout};
   if (fault == SimNeedFault::missing) {
@@ -127,15 +137,22 @@ ResourceResult SimChecker::result_of(const Need& need) {
   if (!needs_same_storage(need)) return {};
   if (host_.storage_hung) return {CheckCause::timeout};
   // A copy includes the marker, but the marker has another inode there.
-  const NodeId owner = fault == SimNeedFault::copy ? host_.id : NodeId();
+  const NodeId owner = is_copy(fault) ? host_.id : NodeId();
   if (renewed_.insert(owner).second) ++env_.marker_times[owner];
-  return {.identity = StorageIdentity{
+  ResourceResult result{.identity = StorageIdentity{
               .name = Digest(1),
-              .inode = owner.value + 1,
+              .inode = fault == SimNeedFault::copy ? owner.value + 1U : 1U,
               .changed = env_.marker_times[owner],
               .place = Digest(host_.id.value * 1000 + owner.value),
               .directory = kSimDirectory,
               .mount_length = static_cast<std::uint32_t>(std::string_view(kSimDirectory).size())}};
+  if (env_.use_records.empty() || need.kind != NeedKind::writable_file) return result;
+  UseRecord& stored = env_.use_records[owner][need.name];
+  if (write && write->place == result.identity->place && write->record.written >= stored.written) {
+    stored = write->record;
+  }
+  result.use = stored;
+  return result;
 }
 
 void add_need(VmDeclaration& vm, NeedKind kind) {
@@ -181,6 +198,8 @@ std::optional<StartError> need_fault(const SimEnv& env, VmId vm, NodeId node) {
 }
 
 void NeedWorkload::plan(Schedule& schedule, SimTime begin, SimTime /*end*/) {
+  // The disks of half of the runs have no records at first, as after an upgrade, and get them now.
+  if (cluster_.options().seed % 2 == 0) cluster_.env().use_records.try_emplace(NodeId());
   if (cluster_.env().site == nullptr || cluster_.env().needs.empty()) return;
   schedule.add(begin, "outdated_storage", 0, [this](Prng&) {
     const std::uint32_t last = cluster_.options().nodes;

@@ -41,9 +41,10 @@ class SimChecker final : public ResourceChecker {
   struct Watched {
     Need need;
     std::optional<ResourceResult> reported{};
+    std::optional<UseRecordWrite> write{};  // precedes the next check
   };
   void run_after(SimTime delay, bool repeats);
-  [[nodiscard]] ResourceResult result_of(const Need& need);
+  [[nodiscard]] ResourceResult result_of(const Need& need, std::optional<UseRecordWrite> write);
 
   SimEnv& env_;
   SimHost& host_;

@@ -238,8 +238,8 @@ inline SimTime between(Prng& prng, SimTime low, SimTime high) {
 
 // What is wrong with a resource of one host. With `copy`, the host has its own copy of the disks.
 // With `no_uplink`, a guest still starts on the bridge. An `isolated` one has never had an uplink.
-// With `slow`, libvirt has not validated the XML yet.
-enum class SimNeedFault : std::uint8_t { missing, hung, copy, no_uplink, isolated, slow };
+// With `slow`, libvirt has not validated the XML yet. A `clone` is a copy with the same inodes.
+enum class SimNeedFault : std::uint8_t { missing, hung, copy, no_uplink, isolated, slow, clone };
 
 // The state that all simulated components share.
 struct SimEnv {
@@ -299,6 +299,8 @@ struct SimEnv {
   std::set<VmId> host_models;      // these VMs start with the CPU features of their host
   std::set<VmId> machine_aliases;  // these VMs start with the newest machine type of their host
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
+  // By the same key and the disk's name. If it is empty, the storage can carry no records.
+  std::map<NodeId, std::map<std::string, UseRecord>> use_records;
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations
   std::map<NodeId, SimRenewer*> renewers;         // for their datagrams
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate

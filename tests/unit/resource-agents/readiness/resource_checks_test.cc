@@ -69,6 +69,88 @@ TEST_CASE("readiness checks: the identity of a file names its real directory and
   CHECK((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
 }
 
+TEST_CASE("use records: the stored form never changes") {
+  const std::string text =
+      "clusterd-use-1\t00000000000000005000\t00000000-0000-4000-8000-00000000beef\tpartial\tshop\t"
+      "/srv/new disk\tend";
+  const UseRecord record = parse_use_record(text);
+  CHECK(record == UseRecord{record.cluster, ClusterTime{5000}, true, "shop", "/srv/new disk"});
+  CHECK(to_text(record) == text);
+  CHECK(parse_use_record(text + "\tlater") == record);
+  CHECK(parse_use_record(text.substr(0, 80)).damaged);
+  UseRecord longest = record;
+  longest.plan = longest.successor = "a\tb\n" + std::string(1000, 'x');
+  CHECK(to_text(longest).size() < kUseRecordSize);
+  CHECK_FALSE(parse_use_record(to_text(longest)).damaged);
+}
+
+TEST_CASE_METHOD(Storage, "use records: a file gets only a later record, at its own place") {
+  const auto write = [&](std::int64_t time, Digest place) {
+    PathRequest request{shared + "/disk", true, false, qemu};
+    request.record = {{.written = ClusterTime{time}}, place};
+    return node.check(request).use.value().written.ms;
+  };
+  CHECK(check(shared).use == UseRecord{});
+  const Digest place = check(shared).identity.value().place;
+  CHECK(write(20, place) == 20);
+  CHECK(write(10, place) == 20);
+  CHECK(write(30, Digest(1)) == 20);
+  fs::remove(shared + "/disk");
+  CHECK(write(40, {}) == 40);
+}
+
+TEST_CASE_METHOD(Storage, "use records: a link in their place is not followed") {
+  const std::string other = folder.path + "/other";
+  fs::create_directory(other);
+  if (GENERATE(false, true)) {
+    fs::create_symlink(other, shared + "/" + kUseRecordDirectory);
+  } else {
+    fs::create_directory(shared + "/" + kUseRecordDirectory);
+    fs::create_symlink(other + "/disk", use_record_path(shared + "/disk"));
+  }
+  PathRequest request{shared + "/disk", true, false, qemu};
+  request.record = {{.written = ClusterTime{20}}};
+  CHECK_FALSE(node.check(request).use);
+  CHECK(fs::is_empty(other));
+}
+
+TEST_CASE_METHOD(Storage, "use records: only a newer, undeclared overlay is a successor") {
+  const std::string disk = fs::canonical(shared + "/disk");
+  PathRequest request{disk, true, false, qemu};
+  request.record = {{.written = ClusterTime{20}}};
+  REQUIRE(node.check(request).use);
+  request.record.reset();
+  request.is_declared = [&](const std::string& file) { return file == disk + ".clone"; };
+  const auto now = fs::last_write_time(use_record_path(disk));
+  const auto add = [&](const std::string& suffix, const std::string& backing, int seconds) {
+    write_overlay(disk + suffix, backing);
+    fs::last_write_time(disk + suffix, now + std::chrono::seconds(seconds));
+  };
+  fs::last_write_time(disk, now + std::chrono::seconds(10));
+  add(".committed", "disk", 5);
+  add(".clone", "disk", 20);
+  add(".clusterd-overlay", "disk", 20);
+  add(".unrelated", "other", 20);
+  CHECK(node.check(request).use.value().successor.empty());
+  add(".snapshot", "disk", 20);
+  CHECK(node.check(request).use.value().successor == disk + ".snapshot");
+  CHECK(check(shared).use.value().successor == disk + ".snapshot");
+}
+
+TEST_CASE_METHOD(Storage, "path checks: two mounts of a directory show one file, and a copy not") {
+  fs::create_symlink(shared, folder.path + "/mount");
+  fs::copy(shared, folder.path + "/copy");
+  DirectoryAliases aliases;
+  const auto identify = [&](const std::string& path, std::uint64_t own) {
+    return aliases.identify(folder.path + path, Digest(9), Digest(own), shows_new_file).value;
+  };
+  CHECK(identify("/shared/disk", 1) == 1);
+  CHECK(identify("/mount/disk", 2) == 1);
+  CHECK(identify("/mount/other", 3) == 3);
+  CHECK(identify("/copy/disk", 4) == 4);
+  CHECK(std::distance(fs::directory_iterator(shared), {}) == 1);
+}
+
 TEST_CASE_METHOD(Storage, "path checks: a copy is different storage, with or without the marker") {
   if (GENERATE(false, true)) REQUIRE(check(shared).identity);
   fs::copy(shared, folder.path + "/copy");

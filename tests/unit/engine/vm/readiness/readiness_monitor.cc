@@ -16,6 +16,7 @@
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/readiness/use_records.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/offline.h"
 #include "clusterd/notices/readiness.h"
@@ -51,6 +52,7 @@ struct Cluster {
   ClusterBuilder builder;
   std::deque<Daemon> daemons;
   std::size_t entries = 0;
+  std::function<void(Daemon&, const CheckResources&)> before_checks = [](auto&, auto&) {};
 
   Cluster() {
     builder.node("n1").node("n2").node("n3").vm("web", {.on = "n1"});
@@ -94,6 +96,7 @@ struct Cluster {
         for (const auto& report : daemon.all<ReportReadiness>()) submit(daemon.self().node, report);
         for (const auto& request : daemon.all<CheckResources>()) {
           daemon.checks += request.check.size();
+          before_checks(daemon, request);
           for (const Need& need : request.check) set(daemon.self().node, need, daemon.host[need]);
         }
       }
@@ -719,6 +722,183 @@ TEST_CASE_METHOD(Cluster, "readiness: an edited XML is being checked until a nod
   }
   CHECK(readiness().best == Readiness::ready);
   CHECK_FALSE(readiness().checking);
+}
+
+namespace {
+
+// All nodes share the disk of web, which has a use record.
+struct Recorded : Cluster {
+  const VmId id = builder.vm_id("web");
+  const ClusterId other_cluster{Uuid::parse("00000000-0000-4000-8000-00000000beef").value()};
+  UseRecord stored;
+  bool is_writable = true;
+  std::size_t writes = 0;
+
+  Recorded() {
+    state().feature_level = 4;
+    before_checks = [this](Daemon& daemon, const CheckResources& request) {
+      for (const auto& [key, write] : request.records) {
+        ++writes;
+        if (is_writable) stored = write.record;
+      }
+      daemon.host[kDisk] = with_record();
+    };
+  }
+  [[nodiscard]] ResourceResult with_record() const {
+    ResourceResult result = stored_on(1);
+    result.use = stored;
+    return result;
+  }
+  void declare_web() {
+    declare("web", {kDisk});
+    settle();
+  }
+  void declare_stopped_web() {
+    web().holders.clear();
+    web().last_host.reset();
+    declare_web();
+  }
+  void find(const UseRecord& record) {
+    stored = record;
+    for (const NodeId node : {n1, n2, n3}) set(node, kDisk, with_record());
+    settle();
+  }
+  void notice_change() {
+    for (Daemon& daemon : daemons) daemon.monitor.on_state_replaced();
+    settle();
+  }
+  void stop(Cause next) {
+    web().last_host = active_on(web());
+    web().holders.clear();
+    web().next_cause = next;
+    notice_change();
+  }
+  CheckCause cause_on(NodeId node) {
+    const NeedProblems& problems = web().readiness.unready.get(node);
+    return problems.empty() ? CheckCause::none : problems.front().cause;
+  }
+  bool excludes(NodePurpose purpose) {
+    return hard_exclusion(state(), web(), n2, purpose).has_value();
+  }
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(Recorded, "use records: the running VM writes a missing record once") {
+  declare_web();
+  CHECK(writes == 1);
+  CHECK(stored.cluster == state().cluster);
+  CHECK(web().readiness.uses.written.at(digest_of(kDisk.name)) == stored.written);
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Recorded, "use records: below feature level 4, none is written or read") {
+  state().feature_level = 3;
+  declare_web();
+  find({.cluster = other_cluster, .written = ClusterTime{5}, .partial = true});
+  stop(Cause::node_lost);
+  CHECK(writes == 0);
+  CHECK(on(n2) == Readiness::ready);
+}
+
+TEST_CASE_METHOD(Recorded, "use records: one that cannot be written blocks no failover") {
+  is_writable = false;
+  if (GENERATE(false, true)) {
+    stored = {.cluster = other_cluster, .written = ClusterTime{5}, .plan = "shop"};
+  }
+  declare_web();
+  CHECK(writes == 1);
+  stop(Cause::node_lost);
+  CHECK_FALSE(excludes(NodePurpose::start));
+}
+
+TEST_CASE_METHOD(Recorded, "use records: an earlier or missing record is an outdated copy") {
+  declare_web();
+  const UseRecord during_run = stored;
+  web().commanded = DesiredState::stopped;
+  stop(Cause::desired);
+  REQUIRE(stored.written > during_run.written);
+  find(GENERATE(false, true) ? during_run : UseRecord{});
+  CHECK(cause_on(n1) == CheckCause::outdated_copy);
+  CHECK(excludes(NodePurpose::start));
+  CHECK_FALSE(excludes(NodePurpose::restore));
+  REQUIRE_FALSE(accept_storage(state(), id, n2));
+  notice_change();
+  CHECK(on(n1) == Readiness::ready);
+  CHECK_FALSE(web().readiness.uses.accepted);
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a damaged record proves nothing") {
+  declare_web();
+  is_writable = false;
+  stop(Cause::node_lost);
+  find({.damaged = true});
+  CHECK_FALSE(excludes(NodePurpose::start));
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a rebuilt cluster starts no disk with an objection") {
+  const CheckCause cause = GENERATE(CheckCause::none, CheckCause::partly_restored,
+                                    CheckCause::lacks_plan, CheckCause::replaced);
+  stored = {.cluster = other_cluster,
+            .written = state().time + Duration(3600000),
+            .partial = cause == CheckCause::partly_restored,
+            .plan = cause == CheckCause::lacks_plan ? "shop" : "",
+            .successor = cause == CheckCause::replaced ? "/srv/web.new" : ""};
+  declare_stopped_web();
+  CHECK(cause_on(n2) == cause);
+  CHECK(excludes(NodePurpose::start) == (cause != CheckCause::none));
+  CHECK_FALSE(excludes(NodePurpose::restore));
+  REQUIRE_FALSE(accept_storage(state(), id, n1));
+  notice_change();
+  CHECK(on(n2) == Readiness::ready);
+  CHECK(stored == UseRecord{.cluster = state().cluster, .written = stored.written});
+}
+
+TEST_CASE_METHOD(Recorded, "use records: the plan of another cluster may be declared again") {
+  stored = {.cluster = other_cluster, .written = ClusterTime{5}, .plan = "shop"};
+  declare_stopped_web();
+  REQUIRE(cause_on(n2) == CheckCause::lacks_plan);
+  state().sites.plans["shop"].vms[id] = {};
+  notice_change();
+  CHECK_FALSE(is_from_use_record(cause_on(n2)));
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a partial disk is recorded, and outlasts a lost state") {
+  declare_web();
+  state().partial_disks.insert(kDisk.name);
+  stop(Cause::desired);
+  REQUIRE(stored.partial);
+  is_writable = false;
+  state().partial_disks.clear();
+  notice_change();
+  CHECK(cause_on(n2) == CheckCause::none);  // this state knows that the restore has succeeded
+  state().untrusted_since = stored.written + Duration(1);
+  notice_change();
+  CHECK(cause_on(n2) == CheckCause::partly_restored);
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a successor blocks only the start after a host failure") {
+  declare_web();
+  UseRecord switched = stored;
+  switched.successor = "/srv/web.new";
+  const bool has_failed = GENERATE(false, true);
+  is_writable = false;
+  find(switched);
+  CHECK(on(n2) == Readiness::ready);
+  stop(has_failed ? Cause::node_lost : Cause::desired);
+  CHECK(cause_on(n2) == (has_failed ? CheckCause::replaced : CheckCause::none));
+}
+
+TEST_CASE("use records: a switch and a copy that is ready have a successor") {
+  VmState vm;
+  vm.definition.running.emplace("disk/vda", DeviceSignature{.source = "/a", .written = true});
+  ObservedDevices observed;
+  observed.devices["disk/vda"].signature = {.source = "/a", .written = true};
+  CHECK(find_successors(vm, observed).empty());
+  observed.ready_copies["disk/vda"] = "/copy";
+  CHECK(find_successors(vm, observed) == Successors{{"/a", "/copy"}});
+  observed.devices["disk/vda"].signature.source = "/overlay";
+  CHECK(find_successors(vm, observed) == Successors{{"/a", "/overlay"}});
 }
 
 }  // namespace readiness_monitor_test
