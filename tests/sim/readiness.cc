@@ -139,13 +139,14 @@ ResourceResult SimChecker::result_of(const Need& need, std::optional<UseRecordWr
   // A copy includes the marker, but the marker has another inode there.
   const NodeId owner = is_copy(fault) ? host_.id : NodeId();
   if (renewed_.insert(owner).second) ++env_.marker_times[owner];
-  ResourceResult result{.identity = StorageIdentity{
-              .name = Digest(1),
-              .inode = fault == SimNeedFault::copy ? owner.value + 1U : 1U,
-              .changed = env_.marker_times[owner],
-              .place = Digest(host_.id.value * 1000 + owner.value),
-              .directory = kSimDirectory,
-              .mount_length = static_cast<std::uint32_t>(std::string_view(kSimDirectory).size())}};
+  ResourceResult result{
+      .identity = StorageIdentity{
+          .name = Digest(1),
+          .inode = fault == SimNeedFault::copy ? owner.value + 1U : 1U,
+          .changed = env_.marker_times[owner],
+          .place = Digest(host_.id.value * 1000 + owner.value),
+          .directory = kSimDirectory,
+          .mount_length = static_cast<std::uint32_t>(std::string_view(kSimDirectory).size())}};
   if (env_.use_records.empty() || need.kind != NeedKind::writable_file) return result;
   UseRecord& stored = env_.use_records[owner][need.name];
   if (write && write->place == result.identity->place && write->record.written >= stored.written) {
