@@ -43,8 +43,12 @@ Digest DirectoryAliases::identify(const std::string& path, Digest marker, Digest
   const std::string key =
       fmt::format("{} {}{}", marker.value, first, path.substr(directory.size()));
   auto& [name, value] = files_.try_emplace(key, path, own).first->second;
-  if (name == path) value = own;
-  return value;
+  if (name == path) return value = own;
+  // An alias blocks a start, so it is verified each time. A mount may have been replaced by a copy.
+  const std::string other = std::filesystem::path(name).parent_path();
+  const Digest shared = value;
+  lock.unlock();
+  return probe(directory, other) ? shared : own;
 }
 
 bool shows_new_file(const std::string& one, const std::string& other) {

@@ -20,7 +20,7 @@ class DirectoryAliases {
 
   // Returns a value that is equal for the file `path` under all mounts: `own`, which identifies it
   // under this mount, or else the one from the mount where it was first checked. `marker` is the
-  // content of the directory's marker. A copy has that too, so `probe` decides, once for each path.
+  // content of the directory's marker. A copy has that too, so `probe` decides.
   [[nodiscard]] Digest identify(const std::string& path, Digest marker, Digest own,
                                 const Probe& probe);
 

@@ -6,11 +6,13 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstddef>
 #include <filesystem>
 #include <functional>
 #include <optional>
 #include <string>
 #include <system_error>
+#include <tuple>
 #include <utility>
 
 #include "clusterd/base/text.h"
@@ -21,6 +23,15 @@
 namespace clusterd::readiness {
 namespace {
 
+// The owner of a directory can replace anything in it. A node whose root is squashed to that user
+// can then write what another node has created. Some file systems have neither owners nor modes.
+void inherit_owner(const Descriptor& file, const Descriptor& directory, mode_t mode) {
+  ::fchmod(file.get(), mode);
+  struct stat status{};
+  if (::fstat(directory.get(), &status) != 0) return;
+  std::ignore = ::fchown(file.get(), status.st_uid, status.st_gid);
+}
+
 // Opening a directory also makes an NFS client forget that a file in it did not exist.
 Descriptor open_records_of(const std::filesystem::path& disk, bool creates) {
   const Descriptor parent(::open(disk.parent_path().c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
@@ -29,7 +40,7 @@ Descriptor open_records_of(const std::filesystem::path& disk, bool creates) {
   if (creates && !is_new && errno != EEXIST) return {};
   Descriptor records(
       ::openat(parent.get(), kUseRecordDirectory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-  if (records && is_new) ::fchmod(records.get(), 0755);  // some file systems have no modes
+  if (records && is_new) inherit_owner(records, parent, 0755);
   return records;
 }
 
@@ -92,7 +103,9 @@ bool write_record_file(const std::string& disk, const UseRecord& record) {
   errno = EIO;  // for a short write
   if (::pwrite(file.get(), text.data(), text.size(), 0) != std::ssize(text)) return false;
   if (stored->written.ms != 0) return ::fdatasync(file.get()) == 0;
-  ::fchmod(file.get(), 0644);  // overrides the umask
+  // A hard link may lead to a file of someone else.
+  struct stat status{};
+  if (::fstat(file.get(), &status) == 0 && status.st_nlink == 1) inherit_owner(file, records, 0644);
   return ::fsync(file.get()) == 0 && (::fsync(records.get()) == 0 || errno == EINVAL);
 }
 

@@ -71,7 +71,8 @@ std::map<Digest, UseRecordWrite> RecordKeeper::take_writes(
     const ClusterTime expected = logged == known.written.end() ? ClusterTime{} : logged->second;
     const ClusterTime stored = result.use->written;
     const bool is_pending = last.record.written > stored;  // or it has failed
-    const bool is_unproven = stored < expected || (known.accepted && last.record.written != stored);
+    const bool is_unproven = stored < std::max(expected, state.untrusted_since) ||
+                             (known.accepted && last.record.written != stored);
     const bool is_right = has_content(*result.use, *wanted) && !is_unproven &&
                           (!is_pending || has_content(last.record, *wanted));
     const bool was_tried = is_pending && has_content(last.record, *wanted) &&

@@ -149,6 +149,9 @@ TEST_CASE_METHOD(Storage, "path checks: two mounts of a directory show one file,
   CHECK(identify("/mount/other", 3) == 3);
   CHECK(identify("/copy/disk", 4) == 4);
   CHECK(std::distance(fs::directory_iterator(shared), {}) == 1);
+  fs::remove(folder.path + "/mount");
+  fs::rename(folder.path + "/copy", folder.path + "/mount");
+  CHECK(identify("/mount/disk", 5) == 5);
 }
 
 TEST_CASE_METHOD(Storage, "path checks: a copy is different storage, with or without the marker") {
