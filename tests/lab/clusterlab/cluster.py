@@ -230,6 +230,17 @@ class Cluster:
         wait_until(lambda: set(self.satellites) <= set(status(self, via)["cluster"]["members"]),
                    deadline, "the satellites are members", interval)
 
+    def lose_state(self):
+        """Restarts all daemons without their state. The VMs keep running."""
+        for node in self.nodes.values():
+            node.hold_service("clusterd", signal.SIGTERM)
+        for node in self.nodes.values():
+            wait_until(lambda node=node: not node.service_pid("clusterd"), READY_TIMEOUT,
+                       f"the daemon of {node.name} has stopped")
+            node.run(["find", "/var/lib/clusterd", "-mindepth", "1", "-delete"])
+        for node in self.nodes.values():
+            node.release_service("clusterd")
+
     def voter_for(self, name):
         """Returns a node that takes commands: `name` if it is a voter, or else always the same
         voter for that satellite."""

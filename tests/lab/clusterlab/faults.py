@@ -144,6 +144,10 @@ class Injector:
         """Follows the runbook for each VM that was recovered without a disk that the cluster had no
         time to record. Returns their names. Raises LabError if a command fails."""
         unrecorded = {window.vm for window in self._disks.windows if window.host_died}
+        for vm in report["vms"]:
+            if vm["name"] in unrecorded and has(vm["reason"], "need_replaced"):
+                self._cluster.ctl(via, "vm", "accept-storage", vm["name"], "--node", via,
+                                  timeout=TIMEOUT)
         blocked = [vm["name"] for vm in report["vms"] if vm["name"] in unrecorded
                    and has(vm["definition"]["start_blocked_by"], "disk_missed")]
         if blocked:

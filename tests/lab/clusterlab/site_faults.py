@@ -177,6 +177,8 @@ class SiteInjector:
         elif has(vm["definition"], "disk_missed") and site is self._home:
             self._report(f"    repair: apply --force {name}")
             self._vms.declare(name, self._vms.recorded_disk(site, "n1", name), "--force", name)
+        elif has(vm["reason"], "need_replaced"):
+            self._repair(site, "vm", "accept-storage", name, "--node", "n1")
         elif has(vm, "plan_disks_not_current"):
             self._repair(site, "site", "failover", PLAN)
         elif name in self._stopped and vm["desired"] == "stopped":

@@ -161,6 +161,10 @@ class Ceph:
         """Runs the `rbd` tool as the administrator, and returns its output."""
         return self._run("rbd", *words)
 
+    def rados(self, *words):
+        """Runs the `rados` tool on the pool of the images, and returns its output."""
+        return self._run("rados", "--pool", "rbd", *words)
+
     def enter(self):
         """Returns the prefix of a command that reaches this cluster, and finds its settings."""
         return [*self._switch, "env", f"CEPH_CONF={self._conf}"]

@@ -206,7 +206,7 @@ vms:
     wait_booted(cluster, "vm2-copy", 6)
     generated_vms.delete_vm(cluster, "vm2-copy")
     generated_vms.delete_vm(cluster, "vm2")
-    files = node.shell("ls -A /export/disks")
+    files = node.shell("ls -AR /export/disks")
     expect("vm2" not in files, f"the volumes are deleted: {files}")
 
 

@@ -61,6 +61,7 @@ def body(scenario):
             witness.records.wait_write(vm)
         tool_spares_live_clients(scenario, ceph)
         wrong_key_excludes_a_node(scenario, ceph)
+        lost_record_returns(scenario, ceph)
         bystander = Bystander(cluster, ceph, "n1", "other")
         recover(scenario, ceph, witness.records, "n1 loses power", cluster.node("n1").power_cut)
         cluster.node("n1").boot()
@@ -87,6 +88,23 @@ def tool_spares_live_clients(scenario, ceph):
             stdin_text=ceph.key("libvirt"))
         expect(result.returncode == 1, f"{client} is rejected: {result}")
     expect(ceph.blocklist() == set() and ceph.lock_owner("vm1") == owner, "nothing has changed")
+
+
+def lost_record_returns(scenario, ceph):
+    cluster = scenario.cluster
+
+    def use_record():
+        return cluster.node("n2").run(["clusterd-rbd", "open", "libvirt", ADDRESS, "", "rbd/vm1"],
+                                      stdin_text=ceph.key("libvirt")).stdout.split("\t", 2)[2]
+
+    scenario.step("the image has a use record, which its node writes again if it is lost")
+    first = use_record()
+    expect(first.startswith("clusterd-use-1\t"), f"the running VM has written a record: {first}")
+    ceph.rados("rm", "clusterd_record.vm1")
+    cluster.ctl_json("n2", "doctor")
+    wait_until(lambda: use_record() > first, DEADLINE, "the image has a later record", 1.0)
+    wait_until(lambda: not vms(cluster, "n2")["vm1"]["readiness"]["problems"], DEADLINE,
+               "all nodes are ready", 0.5)
 
 
 def wrong_key_excludes_a_node(scenario, ceph):

@@ -10,10 +10,10 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import guests  # noqa: E402
+from clusterlab import guests, notices  # noqa: E402
 from clusterlab.definition import Definition  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.view import initialize_and_wait, wait_online, wait_vms  # noqa: E402
+from clusterlab.view import initialize_and_wait, vms, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 CDROM = "<disk type='file' device='cdrom'><target dev='hdc' bus='ide'/></disk>"
@@ -80,6 +80,9 @@ def body(scenario):
         scenario.step("a snapshot on a node without quorum, which is then fenced")
         cluster.partition(["n1"], ["n2", "n3"])
         missed = vm.snapshot("missed", wait=False)
+        wait_until(lambda: notices.has(vms(cluster, "n3")["vm1"]["reason"], "need_replaced",
+                                       successor=missed), DEADLINE, "vm1 stays down", 0.2)
+        cluster.ctl("n3", "vm", "accept-storage", "vm1", "--node", "n2")
         wait_vms(cluster, "n3", {"vm1": "n2"}, DEADLINE)
         cluster.heal()
         n1.boot()

@@ -7,7 +7,6 @@ The guests are boot sectors that leave a mark on their disks.
 
 import os
 import pathlib
-import signal
 import subprocess
 import sys
 
@@ -111,16 +110,6 @@ class Lab:
                "it has its UUID and its disk")
         generated_vms.delete_vm(self.cluster, "shop")
 
-    def lose_cluster_state(self):
-        for node in self.cluster.nodes.values():
-            node.hold_service("clusterd", signal.SIGTERM)
-        for node in self.cluster.nodes.values():
-            wait_until(lambda node=node: not node.service_pid("clusterd"), DEADLINE,
-                       f"the daemon of {node.name} has stopped")
-            node.run(["find", "/var/lib/clusterd", "-mindepth", "1", "-delete"])
-        for node in self.cluster.nodes.values():
-            node.release_service("clusterd")
-
     def rebuild(self):
         self.step("the cluster loses its state while web runs, and the disk of db is lost")
         files = self.files(web={}, cold={"state": "stopped"}, db={"state": "stopped", **self.saved})
@@ -132,7 +121,7 @@ class Lab:
         uuids, pids = self.uuids(), self.cluster.qemu_pids()
         disks = set(self.storage.glob("*.qcow2"))
         self.disk("db").unlink()
-        self.lose_cluster_state()
+        self.cluster.lose_state()
         self.initialize()
         write_sector_image(self.image)
 
