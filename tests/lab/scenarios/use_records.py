@@ -98,7 +98,7 @@ def copy_on_fuse(lab):
     folder, n3 = os.path.dirname(lab.start_new("copied")), lab.home.node("n3")
     system.run(["cp", "-a", folder, folder + ".old"])
     lab.write("copied", 2)
-    n3.run(["bindfs", folder + ".old", folder])
+    n3.run(["bindfs", "-o", "nonempty", folder + ".old", folder])
     wait_until(lambda: notices.has(lab.vm("copied")["readiness"], "need_outdated_copy"), 20.0,
                "n3 has found that its copy is outdated", 0.2)
     reply = lab.home.ctl_json("n2", "vm", "migrate", "copied", "--to", "n3")
@@ -188,9 +188,9 @@ def rebuild(lab):
     for vm, disk in disks.items():
         lab.declare(vm, disk, policy)
     lab.declare("half", half, policy + "\n    state: stopped")
+    lab.require_refusal("moved", "need_lacks_plan", 0, plan=PLAN)
     wait_until(lambda: notices.has(lab.vm("half")["readiness"], "need_partly_restored"), 20.0,
                "the new cluster knows that the disk is partly restored", 0.2)
-    lab.require_refusal("moved", "need_lacks_plan", 0, plan=PLAN)
     lab.wait_running("sound")
     home.ctl("n2", "vm", "accept-storage", "moved", "--node", "n1")
     lab.wait_running("moved")
