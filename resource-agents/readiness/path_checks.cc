@@ -290,7 +290,7 @@ std::optional<UseRecord> follow_use_record(const PathRequest& request, const std
   call_as_either(request.user, [&] {
     return (overlay = find_newer_overlay(real, request.is_declared)).has_value();
   });
-  if (!overlay) complain("look for an overlay");
+  if (!overlay) complain("search for an overlay");
   record->successor = sanitize_line(overlay.value_or(""), kUseRecordText);
   if (!record->successor.empty()) store(*record);
   return record;

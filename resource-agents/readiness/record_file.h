@@ -1,4 +1,4 @@
-// Reads and writes the use record of a disk file (V19), and looks for an overlay that has replaced
+// Reads and writes the use record of a disk file (V19), and finds an overlay that has replaced
 // the file. Every call may block on the storage, and acts with the rights of the calling thread.
 #pragma once
 

@@ -211,7 +211,7 @@ void ReadinessMonitor::follow_switches(StepContext& context, const DomainCache& 
     const CachedDomain* domain = domains.find(id);
     const bool is_held = vm.holders.contains(context.self_boot());
     if (is_held && (domain == nullptr || !domain->devices)) return;
-    if (!keeper_.set_successors(id, is_held ? find_successors(vm, *domain->devices) : Successors{}))
+    if (!writer_.set_successors(id, is_held ? find_successors(vm, *domain->devices) : Successors{}))
       return;
     write_records(context, id, needs_of(state, vm), vm.readiness.storage);
   });
@@ -225,7 +225,7 @@ void ReadinessMonitor::follow_records(const StepContext& context, const VmId& id
   now.doubted = before.doubted || doubted_.contains(id);
   // A VM that starts again at once gets its record then, which a late write could replace.
   const bool has_stopped = before.held && vm.holders.empty() && !should_run(vm);
-  if ((now.active && !before.active) || has_stopped) keeper_.renew(id);
+  if ((now.active && !before.active) || has_stopped) writer_.renew(id);
   const bool recovers = now.held && !before.held && !has_guest(vm) &&
                         ended_with_node(vm.next_cause) && !vm.readiness.uses.accepted;
   const auto& logged = vm.readiness.uses.written;
@@ -248,7 +248,7 @@ std::optional<Digest> ReadinessMonitor::write_records(StepContext& context, cons
                                                       const StorageReference& reference) {
   const auto disks = recorded_disks(context.state(), context.state().vms.at(id), needs);
   CheckResources request;
-  request.records = keeper_.take_writes(context, id, disks, results_, reference);
+  request.records = writer_.take_writes(context, id, disks, results_, reference);
   if (request.records.empty()) return std::nullopt;
   for (const auto& [key, write] : request.records) {
     request.check.insert(needs.at(key));
@@ -369,7 +369,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     unreported_.erase(id);
     deferred_.erase(id);
     validated_.erase(id);
-    keeper_.forget(id);
+    writer_.forget(id);
     return false;
   }
   const VmState& vm = found->second;
@@ -497,7 +497,7 @@ void ReadinessMonitor::report(StepContext& context) {
     // The marker has not shown the other node's renewal, so that node may have a copy from this
     // run.
     if (std::exchange(vms_.at(*id).doubted, false) && !conclusion.storage && has_guest(vm)) {
-      keeper_.renew(*id);
+      writer_.renew(*id);
     }
     const StorageReference& reference =
         conclusion.storage ? *conclusion.storage : vm.readiness.storage;

@@ -13,7 +13,7 @@
 #include "clusterd/engine/kernel/vm_scope.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/readiness/record_keeper.h"
+#include "clusterd/engine/vm/readiness/record_writer.h"
 
 namespace clusterd {
 
@@ -54,7 +54,7 @@ class ReadinessMonitor {
                   s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
                   s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_,
                   s.waiting_, s.recheck_at_, s.is_quorum_node_, s.feature_level_, s.validated_,
-                  s.validated_due_, s.validating_, s.keeper_);
+                  s.validated_due_, s.validating_, s.writer_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -116,7 +116,7 @@ class ReadinessMonitor {
   std::set<VmId> validated_;           // their XML was accepted, which waits until validated_due_
   Instant validated_due_;
   std::set<Digest> validating_;  // the needs whose results have ResourceResult::validating
-  RecordKeeper keeper_;
+  RecordWriter writer_;
 };
 
 }  // namespace clusterd

@@ -66,8 +66,8 @@ bool may_have_missed_switch(const ClusterState& state, const VmState& vm,
 }
 
 // Returns what the content of the record forbids. The state decides what it knows itself.
-std::optional<NeedProblem> objection_of(const ClusterState& state, const VmId& id,
-                                        const RecordedDisk& disk, const UseRecord& record) {
+std::optional<NeedProblem> blocker_of(const ClusterState& state, const VmId& id,
+                                      const RecordedDisk& disk, const UseRecord& record) {
   const bool is_foreign = is_from_other_state(state, record);
   if (is_foreign && record.partial) return NeedProblem{disk.key, CheckCause::partly_restored};
   if (!record.successor.empty() &&
@@ -92,7 +92,7 @@ bool is_partly_restored(const ClusterState& state, const RecordedDisk& disk) {
   });
 }
 
-// Returns KnownUses as the keeper finds them, after its attempts to write the records.
+// Returns KnownUses as the writer finds them, after its attempts to write the records.
 KnownUses found_uses(const ClusterState& state, const VmId& id,
                      const std::vector<RecordedDisk>& disks,
                      const std::map<Digest, ResourceResult>& results) {
@@ -100,7 +100,7 @@ KnownUses found_uses(const ClusterState& state, const VmId& id,
   const bool is_current = has_guest(vm) || vm.readiness.uses.accepted;
   KnownUses found = vm.readiness.uses;
   bool has_read = false;
-  bool has_objection = false;
+  bool has_blocker = false;
   for (const RecordedDisk& disk : disks) {
     const ResourceResult& result = results.at(disk.key);
     if (result.cause == CheckCause::timeout) return vm.readiness.uses;
@@ -109,7 +109,7 @@ KnownUses found_uses(const ClusterState& state, const VmId& id,
     const UseRecord& record = *result.use;
     const bool is_own = record.cluster == state.cluster && !is_from_other_state(state, record);
     // A record that cannot be rewritten must not keep the VM from its failover.
-    has_objection = has_objection || (!is_own && objection_of(state, id, disk, record));
+    has_blocker = has_blocker || (!is_own && blocker_of(state, id, disk, record));
     if (is_outdated_copy(vm, disk, record)) {
       if (is_current) found.written.erase(disk.name);
     } else if (is_own && record.successor.empty() &&
@@ -117,7 +117,7 @@ KnownUses found_uses(const ClusterState& state, const VmId& id,
       found.written[disk.name] = record.written;
     }
   }
-  if (has_read) found.accepted = is_current && has_objection;
+  if (has_read) found.accepted = is_current && has_blocker;
   return found;
 }
 
@@ -171,7 +171,7 @@ std::optional<NeedProblem> record_problem(const ClusterState& state, const VmId&
     return NeedProblem{disk.key, CheckCause::outdated_copy};
   }
   // A guest proves that its disks are current, and the state guards those of a restore (D6).
-  return runs || vm.disks.restore ? std::nullopt : objection_of(state, id, disk, *result.use);
+  return runs || vm.disks.restore ? std::nullopt : blocker_of(state, id, disk, *result.use);
 }
 
 std::optional<UseRecord> wanted_record(const ClusterState& state, const VmId& id,
@@ -189,8 +189,8 @@ std::optional<UseRecord> wanted_record(const ClusterState& state, const VmId& id
   if (has_guest(vm) || vm.readiness.uses.accepted) return wanted;
   UseRecord found = *result.use;
   const bool restores = vm.operation && wanted.partial;
-  if (objection_of(state, id, disk, found)) {
-    // The objection must outlast a restore that fails before it has written anything.
+  if (blocker_of(state, id, disk, found)) {
+    // The blocker must survive a restore that fails before it has written anything.
     found.written = {};
     found.partial = true;
     return restores ? std::optional(found) : std::nullopt;

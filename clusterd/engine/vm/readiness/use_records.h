@@ -39,19 +39,19 @@ using Successors = std::map<std::string, std::string>;
 [[nodiscard]] bool has_guest(const VmState& vm);
 
 // Returns why the VM must not start on `node` with the disk for which it has found `result`, or
-// nullopt if the record has no objection.
+// nullopt if the record allows it.
 [[nodiscard]] std::optional<NeedProblem> record_problem(const ClusterState& state, const VmId& id,
                                                         NodeId node, const RecordedDisk& disk,
                                                         const ResourceResult& result);
 
-// Returns the content, without `written`, that the keeper should give the record, or nullopt if it
+// Returns the content, without `written`, that the writer should give the record, or nullopt if it
 // must leave the record alone. Precondition: `result` has a record.
 [[nodiscard]] std::optional<UseRecord> wanted_record(const ClusterState& state, const VmId& id,
                                                      const RecordedDisk& disk,
                                                      const ResourceResult& result,
                                                      const Successors& successors);
 
-// Adds the problems of the records to a conclusion of `self`, and the keeper's changes to
+// Adds the problems of the records to a conclusion of `self`, and the writer's changes to
 // KnownUses.
 void add_record_findings(ReportReadiness::Vm& conclusion, const ClusterState& state, const VmId& id,
                          const NodeBoot& self, const std::vector<RecordedDisk>& disks,

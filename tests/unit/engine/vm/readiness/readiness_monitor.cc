@@ -836,7 +836,7 @@ TEST_CASE_METHOD(Recorded, "use records: a damaged record proves nothing") {
   CHECK_FALSE(excludes(NodePurpose::start));
 }
 
-TEST_CASE_METHOD(Recorded, "use records: a rebuilt cluster starts no disk with an objection") {
+TEST_CASE_METHOD(Recorded, "use records: a rebuilt cluster starts no disk with a blocker") {
   const CheckCause cause = GENERATE(CheckCause::none, CheckCause::partly_restored,
                                     CheckCause::lacks_plan, CheckCause::replaced);
   stored = {.cluster = other_cluster,
@@ -863,7 +863,7 @@ TEST_CASE_METHOD(Recorded, "use records: the plan of another cluster may be decl
   CHECK_FALSE(is_from_use_record(cause_on(n2)));
 }
 
-TEST_CASE_METHOD(Recorded, "use records: a partial disk is recorded, and outlasts a lost state") {
+TEST_CASE_METHOD(Recorded, "use records: a partial disk is recorded, and survives a lost state") {
   declare_web();
   state().partial_disks.insert(kDisk.name);
   stop(Cause::desired);

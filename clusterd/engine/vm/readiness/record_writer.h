@@ -1,4 +1,4 @@
-// RecordKeeper decides when this node writes the use records of its VMs (V19). ReadinessMonitor
+// RecordWriter decides when this node writes the use records of its VMs (V19). ReadinessMonitor
 // sends the writes with the checks of the disks, whose results show what the records then contain.
 #pragma once
 
@@ -16,7 +16,7 @@
 
 namespace clusterd {
 
-class RecordKeeper {
+class RecordWriter {
  public:
   // Has the next writes of the VM replace even records with the wanted content, so that all earlier
   // copies of its disks become outdated.

@@ -1,4 +1,4 @@
-#include "clusterd/engine/vm/readiness/record_keeper.h"
+#include "clusterd/engine/vm/readiness/record_writer.h"
 
 #include <algorithm>
 #include <map>
@@ -25,7 +25,7 @@ bool has_content(UseRecord record, const UseRecord& wanted) {
 }
 
 // QEMU keeps its storage open if another one is mounted over the path. A record there would make
-// the current disk look outdated.
+// the current disk appear outdated.
 bool leads_elsewhere(const RecordedDisk& disk, const ResourceResult& result,
                      const StorageReference& reference) {
   const auto recorded = reference.disks.find(disk.name);
@@ -36,7 +36,7 @@ bool leads_elsewhere(const RecordedDisk& disk, const ResourceResult& result,
 
 }  // namespace
 
-bool RecordKeeper::set_successors(const VmId& id, Successors successors) {
+bool RecordWriter::set_successors(const VmId& id, Successors successors) {
   if (successors.empty() && !vms_.contains(id)) return false;
   Successors& known = vms_[id].successors;
   if (known == successors) return false;
@@ -44,7 +44,7 @@ bool RecordKeeper::set_successors(const VmId& id, Successors successors) {
   return true;
 }
 
-std::map<Digest, UseRecordWrite> RecordKeeper::take_writes(
+std::map<Digest, UseRecordWrite> RecordWriter::take_writes(
     const StepContext& context, const VmId& id, const std::vector<RecordedDisk>& disks,
     const std::map<Digest, ResourceResult>& results, const StorageReference& reference) {
   const ClusterState& state = context.state();
