@@ -32,8 +32,8 @@ class DirectoryAliases {
   std::map<std::string, std::pair<std::string, Digest>> files_;
 };
 
-// A Probe that creates a file in `one` and checks for it in `other`. Returns false with the cause in
-// errno if it cannot create the file, and with errno 0 if the directories differ.
+// A Probe that creates a file in `one` and checks for it in `other`. Returns false with the cause
+// in errno if it cannot create the file, and with errno 0 if the directories differ.
 [[nodiscard]] bool shows_new_file(const std::string& one, const std::string& other);
 
 }  // namespace clusterd::readiness
