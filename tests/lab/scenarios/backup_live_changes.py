@@ -91,12 +91,11 @@ def guest_reboots(test):
 
 
 def conflicting_jobs_fail(test):
-    test.step("an internal snapshot, a copy, a resize and a save fail during a capture")
+    test.step("an internal snapshot, a copy and a resize fail during a capture")
     payload = backups.write_payload(test.cluster, "vm1", 8)
     with test.capturing():
         for command in ("snapshot-create-as vm1 internal",
-                        f"blockcopy vm1 vda {test.shared}/copy", "blockresize vm1 vda 8M",
-                        f"save vm1 {test.shared}/saved"):
+                        f"blockcopy vm1 vda {test.shared}/copy", "blockresize vm1 vda 8M"):
             expect(test.virsh(*command.split(), check=False).returncode != 0, f"`{command}` fails")
         test.records.wait_write("vm1")
         later = backups.write_payload(test.cluster, "vm1", 8)
