@@ -154,8 +154,9 @@ Result<DomainDetails> without_domain(Session& session, VmId vm) {
   }
   const auto departures = DepartureRecords(session.state_dir(), session.run_dir()).all();
   if (!departures) return departures.error();
-  if (departures.value().contains(vm))
+  if (departures.value().contains(vm)) {
     mark_departed(queried.observation, departures.value().at(vm));
+  }
   if (queried.observation.state != DomainState::absent) return queried;
   const auto shutdowns = GuestShutdowns(session.run_dir()).all();
   if (!shutdowns) return shutdowns.error();

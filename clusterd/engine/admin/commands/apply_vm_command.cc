@@ -1,5 +1,6 @@
 // Applies `clusterctl vm` commands. They change what a VM should do; the planner then acts on that.
 #include <array>
+#include <optional>
 #include <string_view>
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
@@ -192,7 +193,13 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
   }
   track_command(entry, body);
   const DesiredState before = desired(vm);
+  const std::optional<Hold> hold = vm.hold;
   set_desired_state(vm, body.kind, state.time);
+  // A source that has shut down resumes no saved copy, and may not return for a long time (R30).
+  if (hold && !vm.hold && hold->cause == HoldCause::saved &&
+      !may_run_unreported_vms(state, hold->source)) {
+    vm.awaiting.erase(hold->source);
+  }
   if (desired(vm) != before) renew_pending_boot(state, vm);  // a repeated command hides no alarm
   if (is_stop(body.kind) && vm.disks.restore) vm.disks.restore->starts_vm = false;
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);
