@@ -46,6 +46,20 @@ void follow_switches(SimLatestDevices& latest, const DomainFacts* domain) {
   }
 }
 
+// Returns whether the switched disk `key` only continues one that an operator had replaced or
+// removed before the switch was logged.
+bool is_discarded(const ClusterState& state, VmId vm, const SimLatestDevices& latest,
+                  const std::string& key) {
+  const DomainFacts* domain = declared_domain(state, vm);
+  if (state.feature_level < 4 || domain == nullptr) return false;
+  if (state.vms.at(vm).definition.changes.contains(key)) return false;
+  return std::ranges::none_of(domain->signatures, [&](const auto& device) {
+    const auto successor = latest.successors.find(device.second.source);
+    return successor != latest.successors.end() &&
+           successor->second == latest.switched.at(key).source;
+  });
+}
+
 // Returns how the disks `found` differ from the expected ones, or an empty string.
 std::string first_difference(const SimExpectedDisks& expected, const SimGuestDisks& found) {
   for (const auto& [target, data] : expected.disks) {
@@ -133,6 +147,7 @@ void Checkers::check_disks_current(const SimHost& host, const DispatchStart& req
   }
   for (const auto& [key, disk] : latest.switched) {
     if (sources.contains(disk.source) || is_excused(key, disk.source)) continue;
+    if (is_discarded(state, request.vm, latest, key)) continue;
     fail("R31", subject + " without " + disk.source + ", to which its " + key + " was switched");
   }
 }
