@@ -188,6 +188,7 @@ class Redactor::Sink : public SizedSink {
   void hide_members(Need& need) {
     if (compares_) {
       need.details.erase(need_detail::kDigest);
+      need.details.erase("inquiry");  // Respondent numbers the questions in the order of digests
     } else if (!redactor_.is_learning_) {
       redactor_.digests_.replace_in(need);
     }
