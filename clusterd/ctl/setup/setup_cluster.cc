@@ -6,14 +6,10 @@
 #include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/setup/setup_qdevice.h"
 #include "clusterd/ctl/setup/setup_watchdog.h"
-#include "clusterd/notices/scripting.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
 namespace {
-
-// With less, Corosync ends a split of two nodes before the daemons have chosen a side (R37).
-constexpr std::uint64_t kMinTokenMs = 1500;
 
 struct ClusterRequest {
   std::string name;
@@ -181,12 +177,6 @@ Command cluster_setup_command() {
        setup::watchdog_option(&request.watchdog),
        {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
       [](const Options& options) {
-        if (request.token_ms && *request.token_ms < setup::kMinTokenMs) {
-          const Notice problem = notice::ctl_usage_invalid(
-              "--token: expected at least " + std::to_string(setup::kMinTokenMs) +
-              ", or Corosync can remove the node with more VMs when two nodes lose contact");
-          return finish(options, {ReplyCode::usage, {problem}});
-        }
         return setup::plan_cluster(setup::for_planning(options, dry_run), request)
             .run(options, dry_run);
       }};

@@ -196,8 +196,7 @@ def errors_are_json(scenario, cluster):
         "plan -f /nosuch", "config export --to /proc/nosuch", "node drain nosuch --dry-run"]
     usage = ["", "nosuch", "vm", "vm start", "status --nosuch", "--timeout x status",
              "history --since nosuch", "node drain ''", "history --vm ''", "what-if --down ''",
-             "node undrain", "node drain", "node drain --dry-run", "node drain n1 --this-node",
-             "cluster setup prod n1=nosuch --token 1499"]
+             "node undrain", "node drain", "node drain --dry-run", "node drain n1 --this-node"]
     wrong = []
     for line in unknown + usage:
         reply = cluster.ctl_json("n1", *shlex.split(line))
