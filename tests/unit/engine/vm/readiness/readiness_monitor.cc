@@ -837,7 +837,7 @@ TEST_CASE_METHOD(Recorded, "use records: a damaged record proves nothing") {
 }
 
 TEST_CASE_METHOD(Recorded, "use records: a rebuilt cluster starts no disk with a blocker") {
-  const CheckCause cause = GENERATE(CheckCause::none, CheckCause::partly_restored,
+  const CheckCause cause = GENERATE(CheckCause::storage_unproven, CheckCause::partly_restored,
                                     CheckCause::lacks_plan, CheckCause::replaced);
   stored = {.cluster = other_cluster,
             .written = state().time + Duration(3600000),
@@ -846,7 +846,7 @@ TEST_CASE_METHOD(Recorded, "use records: a rebuilt cluster starts no disk with a
             .successor = cause == CheckCause::replaced ? "/srv/web.new" : ""};
   declare_stopped_web();
   CHECK(cause_on(n2) == cause);
-  CHECK(excludes(NodePurpose::start) == (cause != CheckCause::none));
+  CHECK(excludes(NodePurpose::start) == (cause != CheckCause::storage_unproven));
   CHECK_FALSE(excludes(NodePurpose::restore));
   REQUIRE_FALSE(accept_storage(state(), id, n1));
   notice_change();
