@@ -4,13 +4,15 @@
 and the writes of the guest's shutdown arrive. The replica is also exact after a write to a stopped
 VM's device, a restart of the daemon, and a crash of QEMU.
 
-Each write goes to another MiB, so no later write can hide one that was missed.
+Each write goes to another MiB, so no later write can hide one that was missed. CASES=REGEX
+selects cases.
 """
 
 import concurrent.futures
 import contextlib
 import itertools
 import os
+import re
 import signal
 import sys
 
@@ -103,41 +105,54 @@ class Lab:
             disk.compare()
 
 
+def changes_only(scenario, lab):
+    """Switchovers in both directions read only the changes."""
+    for _ in range(2):
+        before = [disk.bytes_read() for disk in lab.disks]
+        with lab.switchover():
+            lab.finish_shutdown()
+        read = {disk.target: (disk.bytes_read() - count) / MIB
+                for disk, count in zip(lab.disks, before, strict=True)}
+        scenario.step(f"both sites have read these MiB: {read}")
+        expect(max(read.values()) < DISK_MIB / 2, f"a disk was read in full: {read}")
+        lab.compare()
+
+
+def device_write(_scenario, lab):
+    """Another program writes to the device of the stopped VM."""
+    with lab.held_switchover():
+        lab.write_outside(lab.device)
+    lab.compare()
+
+
+def daemon_restart(_scenario, lab):
+    """The RBD image of the stopped VM is written while the daemon is down."""
+    with lab.held_switchover():
+        node = lab.owner.node("n1")
+        node.hold_service("clusterd")
+        lab.write_outside(lab.rbd)
+        node.release_service("clusterd")
+        view.wait_online(lab.owner)
+    lab.compare()
+
+
+def crash(_scenario, lab):
+    """QEMU crashes during the shutdown."""
+    with lab.switchover(last_write=False):
+        [process] = lab.owner.qemu_processes()
+        os.kill(process.pid, signal.SIGKILL)
+    lab.compare()
+
+
 def body(scenario):
-    """Moves the plan five times."""
+    """Runs the selected cases, each of which begins at the site where the last one has ended."""
     lab = Lab(scenario.sites)
     scenario.sites.wait_plan(scenario.sites.recovery, lambda plan: not plan["problems"], "ready")
     with scenario.witness(data=False) as witness:
-        for way in ("to the recovery site", "back"):
-            scenario.step(f"a switchover {way} reads only the changes")
-            before = [disk.bytes_read() for disk in lab.disks]
-            with lab.switchover():
-                lab.finish_shutdown()
-            read = {disk.target: (disk.bytes_read() - count) / MIB
-                    for disk, count in zip(lab.disks, before, strict=True)}
-            scenario.step(f"both sites have read these MiB: {read}")
-            expect(max(read.values()) < DISK_MIB / 2, f"a disk was read in full: {read}")
-            lab.compare()
-
-        scenario.step("another program writes to the device of the stopped VM")
-        with lab.held_switchover():
-            lab.write_outside(lab.device)
-        lab.compare()
-
-        scenario.step("the RBD image of the stopped VM is written while the daemon is down")
-        with lab.held_switchover():
-            node = lab.owner.node("n1")
-            node.hold_service("clusterd")
-            lab.write_outside(lab.rbd)
-            node.release_service("clusterd")
-            view.wait_online(lab.owner)
-        lab.compare()
-
-        scenario.step("QEMU crashes during the shutdown")
-        with lab.switchover(last_write=False):
-            [process] = lab.owner.qemu_processes()
-            os.kill(process.pid, signal.SIGKILL)
-        lab.compare()
+        for case in (changes_only, device_write, daemon_restart, crash):
+            if re.search(os.environ.get("CASES", ""), case.__name__):
+                scenario.step(case.__doc__)
+                case(scenario, lab)
     scenario.require_no_duplicates(witness)
 
 
