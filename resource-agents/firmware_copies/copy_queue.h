@@ -26,7 +26,7 @@ class CopyQueue : public Wakeup {
   // Returns whether waiting could deliver a copy: one is queued, and the last attempt has worked.
   [[nodiscard]] bool is_draining();
 
-  // Tells the thread that serves the queue to end.
+  // Makes the thread that serves the queue end.
   void close();
   [[nodiscard]] bool is_closed() const { return closed_; }
 
