@@ -52,13 +52,13 @@ class Lab:
             file.write(b"\1" * guests.DISK_BYTES)
         return path
 
-    def declare(self, vm, disk, keys="", sections="", **element):
+    def declare(self, vm, disk, keys="", sections="", rule="prefer", **element):
         path = os.path.join(self.home.topology.directory, "declarations", vm)
         system.write_file(path + ".xml", DOMAIN.format(
             name=vm, uuid=uuid.uuid5(guests.NAMESPACE, vm),
             disk=guests.disk_element(disk, driver="", **element)))
         system.write_file(path + ".yaml", (
-            f"vms:\n  {vm}:\n    domain: {vm}.xml\n    placement: {{ prefer: [n1] }}\n"
+            f"vms:\n  {vm}:\n    domain: {vm}.xml\n    placement: {{ {rule}: [n1] }}\n"
             f"    shutdown_timeout: 100ms\n    {keys}\n{sections}"))
         self.home.ctl("n2", "apply", "-f", path + ".yaml")
 
@@ -115,7 +115,7 @@ def second_names(lab):
         node.run(["bindfs", os.path.dirname(disk), mount])
     twins = {"mounted": (mount + "/disk", "file"), "looped": (guests.attach_loop(disk), "block")}
     for twin, (path, kind) in twins.items():
-        lab.declare(twin, path, "state: stopped", kind=kind)
+        lab.declare(twin, path, "state: stopped", rule="allow", kind=kind)
         wait_until(lambda twin=twin: notices.has(lab.vm(twin)["definition"], "disk_has_alias",
                                                  other="owner"), 20.0, f"{twin} cannot start", 0.2)
         lab.home.ctl("n2", "delete", "vm", twin)
@@ -174,7 +174,7 @@ def rebuild(lab):
     half = small + "/disk"
     n1.run(["mount", "-t", "tmpfs", "-o", "size=16m,mode=755", "tmpfs", small])
     n1.run(["cp", disks["sound"], half])
-    lab.declare("half", half, policy + "\n    state: stopped")
+    lab.declare("half", half, policy + "\n    state: stopped", rule="allow")
     home.ctl("n2", "vm", "accept-storage", "half", "--node", "n1")
     backups.require(home, "n2", "now", "half")
     n1.run(["fallocate", "--punch-hole", "--length", str(guests.DISK_BYTES), half])
@@ -187,7 +187,7 @@ def rebuild(lab):
     lab.initialize()
     for vm, disk in disks.items():
         lab.declare(vm, disk, policy)
-    lab.declare("half", half, policy + "\n    state: stopped")
+    lab.declare("half", half, policy + "\n    state: stopped", rule="allow")
     lab.require_refusal("moved", "need_lacks_plan", 0, plan=PLAN)
     wait_until(lambda: notices.has(lab.vm("half")["readiness"], "need_partly_restored"), 20.0,
                "the new cluster knows that the disk is partly restored", 0.2)
