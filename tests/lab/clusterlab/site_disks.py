@@ -89,7 +89,7 @@ class RbdDisk(SiteDisk):
 
     def bytes_read(self) -> int:
         """Returns how much clients have read from the OSDs of both sites."""
-        counters = [json.loads(ceph.command("tell", "osd.0", "perf", "dump", "osd"))["osd"]
+        counters = [json.loads(ceph.command("daemon", "osd.0", "perf", "dump", "osd"))["osd"]
                     for ceph in self._clusters]
         return sum(int(one["op_r_out_bytes"]) for one in counters)
 
