@@ -197,8 +197,15 @@ Status with_served_disks(const block::JobContext& context, const ReplicaDisks& d
     sockets[target] = servers.emplace_back(std::move(server).value()).socket();
   }
   Status done = use(sockets);
-  for (block::DiskServer& server : servers) {
-    if (done && access == DiskAccess::write) done = server.stop();
+  auto server = servers.begin();
+  for (const auto& [target, disk] : disks) {
+    // A killed client keeps the lock of an RBD image for 30 s. An activation, which interrupts
+    // other work on the disks, would wait for that while the VM is down.
+    const bool is_rbd = disk.image.options.at("file").at("driver") == "rbd";
+    const bool must_close = done && access == DiskAccess::write;
+    const Status closed = must_close || is_rbd ? server->stop() : ok_status();
+    if (must_close) done = closed;
+    ++server;
   }
   return done;
 }
