@@ -18,10 +18,14 @@ void keep_change_record(ClusterState& state, VmState& vm, VmOpKind kind,
                         const ChangeRecord& record) {
   vm.disks.changed_blocks.clear();
   if (record.empty()) return;
-  std::size_t used = encoded_size(record);
+  // Daemons of different versions must count the same members.
+  CountingSink counter;
+  LevelSink sink(counter, state.feature_level);
+  write(sink, record);
   for (const auto& [id, other] : state.vms) {
-    if (!other.disks.changed_blocks.empty()) used += encoded_size(other.disks.changed_blocks);
+    if (!other.disks.changed_blocks.empty()) write(sink, other.disks.changed_blocks);
   }
+  const std::size_t used = counter.total;
   const std::size_t reserved = kind == VmOpKind::migrate ? 0 : kChangeRecordsLimit / 4;
   if (used + reserved <= kChangeRecordsLimit) vm.disks.changed_blocks = record;
 }
