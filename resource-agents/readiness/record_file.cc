@@ -123,7 +123,7 @@ std::optional<std::string> find_newer_overlay(
   std::error_code error;
   int denied = 0;
   for (fs::directory_iterator entry(directory, error), end; entry != end; entry.increment(error)) {
-    const std::string path = entry->path();
+    std::string path = entry->path();
     if (is_temporary_overlay(entry->path().filename()) || is_declared(path)) continue;
     struct stat status{};
     if (::lstat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) continue;

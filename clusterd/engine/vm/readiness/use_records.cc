@@ -187,15 +187,10 @@ std::optional<UseRecord> wanted_record(const ClusterState& state, const VmId& id
   }
   if (result.cause == CheckCause::missing && !wanted.partial) return std::nullopt;
   if (has_guest(vm) || vm.readiness.uses.accepted) return wanted;
-  UseRecord found = *result.use;
-  const bool restores = vm.operation && wanted.partial;
-  if (blocker_of(state, id, disk, found)) {
-    // The blocker must survive a restore that fails before it has written anything.
-    found.written = {};
-    found.partial = true;
-    return restores ? std::optional(found) : std::nullopt;
+  // A finding must survive a restore that fails before it has written anything.
+  if (blocker_of(state, id, disk, *result.use) || is_outdated_copy(vm, disk, *result.use)) {
+    return std::nullopt;
   }
-  if (!restores && is_outdated_copy(vm, disk, found)) return std::nullopt;
   return wanted;
 }
 
