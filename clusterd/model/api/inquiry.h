@@ -60,7 +60,7 @@ struct Questions {
   std::map<Digest, ImageQuestion> images{};
   std::map<std::string, StorageQuestion> storages{};  // by name
   std::set<std::string> domains{};                    // does libvirt have a domain of this name?
-  std::set<std::string> devices{};  // the paths of block devices, and the names of volume groups
+  std::set<std::string> devices{};    // the paths of block devices, and the names of volume groups
   std::set<std::string> addresses{};  // of mirrors: how is the node attached to their networks?
   std::set<std::string> kg_files{};   // the paths of IPMI keys
 
