@@ -6,6 +6,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/time.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/model/config/devices.h"
@@ -18,6 +19,8 @@ namespace clusterd {
 namespace {
 
 constexpr std::uint32_t kFinalPointLevel = 4;
+// Nothing watches the disks until the start, and an operator may work on those of a VM that waits.
+constexpr Duration kUnwatchedLimit{60000};
 
 const PlanState* plan_with(const ClusterState& state, const VmId& id) {
   const std::string* name = plan_of(state, id);
@@ -73,6 +76,7 @@ std::string starting_point(const ClusterState& state, const VmId& id) {
   if (plan == nullptr || !plan->operation) return "";
   const SiteOpKind kind = plan->operation->kind;
   if (kind != SiteOpKind::takeover && kind != SiteOpKind::failback) return "";
+  if (state.time > plan->operation->since + kUnwatchedLimit) return "";
   const FinalPoint* point = final_point_of(state, *plan, id);
   return point != nullptr && point->run.next() == state.vms.at(id).generation ? point->name : "";
 }

@@ -3,11 +3,15 @@
 
 #include <string>
 
+#include "clusterd/base/serialize.h"
+#include "clusterd/base/time.h"
 #include "clusterd/engine/data/sites/assignment.h"
+#include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/model/data/replication.h"
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/feature_level.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/vm.h"
 #include "clusterd/model/vm/vm_state.h"
 #include "tests/support/catch.h"
@@ -85,6 +89,13 @@ TEST_CASE_METHOD(SwitchedOver, "final point: a start after the takeover does not
   CHECK(point_of_start().empty());
 }
 
+TEST_CASE_METHOD(SwitchedOver, "final point: a start that has waited does not use it") {
+  switch_over();
+  REQUIRE(point_of_start() == "last");
+  south.state().time = south.state().time + Duration(61000);
+  CHECK(starting_point(south.state(), south.web).empty());
+}
+
 TEST_CASE_METHOD(SwitchedOver, "final point: only the stop of a switchover stamps the disks") {
   CHECK_FALSE(stops_for_switchover(north.state(), north.web));
   north.must(north.order(SiteOpKind::switchover));
@@ -93,6 +104,16 @@ TEST_CASE_METHOD(SwitchedOver, "final point: only the stop of a switchover stamp
   CHECK_FALSE(stops_for_switchover(north.state(), north.web));
   note_final_point(north.state(), north.web, "last");
   CHECK_FALSE(north.plan().vms.at(north.web).final_point);
+}
+
+TEST_CASE_METHOD(SwitchedOver, "final point: a stamp takes no room in a record at level 3") {
+  const auto record_of = [](const std::string& target) { return ChangeRecord{{target, {}}}; };
+  const std::string filler(kChangeRecordsLimit + 1 - encoded_size(record_of("")), 'x');
+  REQUIRE(encoded_size(record_of(filler)) == kChangeRecordsLimit + 1);
+  north.state().feature_level = GENERATE(3U, 4U);
+  VmState& vm = north.vm_state("web");
+  keep_change_record(north.state(), vm, VmOpKind::migrate, record_of(filler));
+  CHECK(vm.disks.changed_blocks.empty() == (north.state().feature_level == 4));
 }
 
 }  // namespace
