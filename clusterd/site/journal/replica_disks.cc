@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -55,7 +56,7 @@ Status check_blank_device(const std::string& path) {
 
 Status check_file_missing(const block::DiskImage& image) {
   const block::ActingAs acting(image.user);
-  struct stat status {};
+  struct stat status{};
   if (::lstat(image.path.c_str(), &status) == 0) return foreign_disk(image.path);
   return errno == ENOENT ? ok_status() : system_error("cannot examine " + image.path, errno);
 }
@@ -95,7 +96,7 @@ Status check_allowed(libvirt::Session& session, const Site& site, const std::str
   for (std::size_t end = trusted; end != path.npos;) {
     end = path.find('/', end + 1);
     const std::string part = path.substr(0, end);
-    struct stat status {};
+    struct stat status{};
     if (::lstat(part.c_str(), &status) == 0) {
       if (!S_ISLNK(status.st_mode)) continue;
       const bool is_device = ::stat(part.c_str(), &status) == 0 && S_ISBLK(status.st_mode);
@@ -202,9 +203,11 @@ Status with_served_disks(const block::JobContext& context, const ReplicaDisks& d
     // A killed client keeps the lock of an RBD image for 30 s. An activation, which interrupts
     // other work on the disks, would wait for that while the VM is down.
     const bool is_rbd = disk.image.options.at("file").at("driver") == "rbd";
-    const bool must_close = done && access == DiskAccess::write;
-    const Status closed = must_close || is_rbd ? server->stop() : ok_status();
-    if (must_close) done = closed;
+    if (done && access == DiskAccess::write) {
+      done = server->stop();
+    } else if (is_rbd) {
+      std::ignore = server->stop_soon();  // otherwise it is killed
+    }
     ++server;
   }
   return done;

@@ -111,7 +111,7 @@ Result<nlohmann::json> parse_qemu_img_output(const std::string& command,
 
 // Takes the directory back from QEMU's user, who could lead root to another server with a link.
 bool reclaim_socket(const std::string& directory, const std::string& socket) {
-  struct stat status {};
+  struct stat status{};
   return ::chown(directory.c_str(), 0, 0) == 0 && ::chmod(directory.c_str(), 0700) == 0 &&
          ::lstat(socket.c_str(), &status) == 0 && S_ISSOCK(status.st_mode);
 }
@@ -348,6 +348,13 @@ DiskImage DiskServer::as_image() const {
   DiskImage image;
   image.options = {{"driver", "nbd"}, {"server", {{"type", "unix"}, {"path", socket_}}}};
   return image;
+}
+
+Status DiskServer::stop_soon() {
+  constexpr Duration kCloseTimeout{3000};
+  timeout_ = kCloseTimeout;
+  written_.reset();
+  return stop();
 }
 
 Status DiskServer::stop() {

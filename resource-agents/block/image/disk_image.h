@@ -119,6 +119,8 @@ class DiskServer {
   // Lets qemu-nbd close the image, which a writer must do. Unless the server is read-only, it then
   // calls allocate_first_block(). Fails unless qemu-nbd exits cleanly.
   [[nodiscard]] Status stop();
+  // Like stop(), for work that has failed or has only read. It waits just a few seconds.
+  [[nodiscard]] Status stop_soon();
 
  private:
   DiskServer(ChildProcess process, std::string socket, Duration timeout)
