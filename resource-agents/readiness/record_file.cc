@@ -102,11 +102,17 @@ bool write_record_file(const std::string& disk, const UseRecord& record) {
   text += '\n';
   errno = EIO;  // for a short write
   if (::pwrite(file.get(), text.data(), text.size(), 0) != std::ssize(text)) return false;
-  if (stored->written.ms != 0) return ::fdatasync(file.get()) == 0;
+  const bool is_new = stored->written.ms == 0;
   // A hard link may lead to a file of someone else.
-  struct stat status{};
-  if (::fstat(file.get(), &status) == 0 && status.st_nlink == 1) inherit_owner(file, records, 0644);
-  return ::fsync(file.get()) == 0 && (::fsync(records.get()) == 0 || errno == EINVAL);
+  if (struct stat status{}; is_new && ::fstat(file.get(), &status) == 0 && status.st_nlink == 1) {
+    inherit_owner(file, records, 0644);
+  }
+  if ((is_new ? ::fsync : ::fdatasync)(file.get()) != 0) {
+    // The cache may keep the page, so that this node alone would read the new record.
+    ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
+    return false;
+  }
+  return !is_new || ::fsync(records.get()) == 0 || errno == EINVAL;
 }
 
 std::optional<std::string> find_newer_overlay(

@@ -104,7 +104,7 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   vm.guest_off = false;
   // Another node may have an outdated disk of the same name on other storage (R33).
   if (!active_on(vm) && !reverts) adopt_storage(state, id, node);
-  if (!reverts) accept_use_records(state, vm);
+  if (!reverts) accept_restored_records(state, vm, destinations_of(restore.order));
   forget_partial_disks(state, destinations_of(restore.order));
   demand_durable(state);
 }

@@ -24,16 +24,6 @@ bool has_content(UseRecord record, const UseRecord& wanted) {
   return record == wanted;
 }
 
-// QEMU keeps its storage open if another one is mounted over the path. A record there would make
-// the current disk appear outdated.
-bool leads_elsewhere(const RecordedDisk& disk, const ResourceResult& result,
-                     const StorageReference& reference) {
-  const auto recorded = reference.disks.find(disk.name);
-  return recorded != reference.disks.end() && result.identity &&
-         compare_storage(*result.identity, recorded->second) != CheckCause::none &&
-         result.identity->place != recorded->second.place;
-}
-
 }  // namespace
 
 bool RecordWriter::set_successors(const VmId& id, Successors successors) {

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -86,16 +87,17 @@ bool is_outdated_copy(const VmState& vm, const RecordedDisk& disk, const UseReco
   return !record.damaged && expected != known.end() && record.written < expected->second;
 }
 
-bool is_partly_restored(const ClusterState& state, const RecordedDisk& disk) {
-  return std::ranges::any_of(state.partial_disks, [&](const std::string& partial) {
-    return is_same_disk(partial, disk.source);
-  });
+template <class Sources>
+bool contains_disk(const Sources& sources, const RecordedDisk& disk) {
+  return std::ranges::any_of(
+      sources, [&](const std::string& source) { return is_same_disk(source, disk.source); });
 }
 
 // Returns KnownUses as the writer finds them, after its attempts to write the records.
 KnownUses found_uses(const ClusterState& state, const VmId& id,
                      const std::vector<RecordedDisk>& disks,
-                     const std::map<Digest, ResourceResult>& results) {
+                     const std::map<Digest, ResourceResult>& results,
+                     const StorageReference& reference) {
   const VmState& vm = state.vms.at(id);
   const bool is_current = has_guest(vm) || vm.readiness.uses.accepted;
   KnownUses found = vm.readiness.uses;
@@ -111,7 +113,9 @@ KnownUses found_uses(const ClusterState& state, const VmId& id,
     // A record that cannot be rewritten must not keep the VM from its failover.
     has_blocker = has_blocker || (!is_own && blocker_of(state, id, disk, record));
     if (is_outdated_copy(vm, disk, record)) {
-      if (is_current) found.written.erase(disk.name);
+      const bool is_own_path =
+          result.cause != CheckCause::missing && !leads_elsewhere(disk, result, reference);
+      if (is_current && is_own_path) found.written.erase(disk.name);
     } else if (is_own && record.successor.empty() &&
                (is_current || found.written.contains(disk.name))) {
       found.written[disk.name] = record.written;
@@ -135,6 +139,14 @@ std::vector<RecordedDisk> recorded_disks(const ClusterState& state, const VmStat
     disks.push_back({key, digest_of(need.name), device != nullptr ? device->writes : need.name});
   }
   return disks;
+}
+
+bool leads_elsewhere(const RecordedDisk& disk, const ResourceResult& result,
+                     const StorageReference& reference) {
+  const auto recorded = reference.disks.find(disk.name);
+  return recorded != reference.disks.end() && result.identity &&
+         compare_storage(*result.identity, recorded->second) != CheckCause::none &&
+         result.identity->place != recorded->second.place;
 }
 
 bool has_guest(const VmState& vm) {
@@ -180,7 +192,7 @@ std::optional<UseRecord> wanted_record(const ClusterState& state, const VmId& id
   const VmState& vm = state.vms.at(id);
   const std::string* plan = plan_of(state, id);
   const auto successor = successors.find(disk.source);
-  UseRecord wanted{.cluster = state.cluster, .partial = is_partly_restored(state, disk)};
+  UseRecord wanted{.cluster = state.cluster, .partial = contains_disk(state.partial_disks, disk)};
   if (plan != nullptr) wanted.plan = sanitize_line(*plan, kUseRecordText);
   if (successor != successors.end()) {
     wanted.successor = sanitize_line(successor->second, kUseRecordText);
@@ -210,7 +222,8 @@ void add_record_findings(ReportReadiness::Vm& conclusion, const ClusterState& st
   std::ranges::stable_sort(problems, std::greater{}, &NeedProblem::cause);
   if (problems.size() > kMaxNeedProblems) problems.resize(kMaxNeedProblems);
   if (disks.empty() || !keeps_records(vm, self)) return;
-  const KnownUses found = found_uses(state, id, disks, results);
+  const KnownUses found =
+      found_uses(state, id, disks, results, conclusion.storage.value_or(vm.readiness.storage));
   if (found != vm.readiness.uses) conclusion.uses = found;
 }
 
@@ -232,6 +245,19 @@ Successors find_successors(const VmState& vm, const ObservedDevices& observed) {
 
 void accept_use_records(const ClusterState& state, VmState& vm) {
   if (state.feature_level >= kUseRecordLevel) vm.readiness.uses = {.accepted = true};
+}
+
+void accept_restored_records(const ClusterState& state, VmState& vm,
+                             const std::set<std::string>& restored) {
+  bool has_other_disk = false;
+  for (const RecordedDisk& disk : recorded_disks(state, vm, needs_of(state, vm))) {
+    if (contains_disk(restored, disk)) {
+      vm.readiness.uses.written.erase(disk.name);
+    } else {
+      has_other_disk = true;
+    }
+  }
+  if (!has_other_disk) accept_use_records(state, vm);
 }
 
 }  // namespace clusterd

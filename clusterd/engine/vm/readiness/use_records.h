@@ -3,6 +3,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -38,6 +39,11 @@ using Successors = std::map<std::string, std::string>;
 // Returns whether a guest has the disks open, and no start is in progress.
 [[nodiscard]] bool has_guest(const VmState& vm);
 
+// Returns whether the disk's path leads to other storage than `reference`. QEMU keeps its storage
+// open if another one is mounted over the path, so a record there does not belong to the VM's disk.
+[[nodiscard]] bool leads_elsewhere(const RecordedDisk& disk, const ResourceResult& result,
+                                   const StorageReference& reference);
+
 // Returns why the VM must not start on `node` with the disk for which it has found `result`, or
 // nullopt if the record allows it.
 [[nodiscard]] std::optional<NeedProblem> record_problem(const ClusterState& state, const VmId& id,
@@ -62,5 +68,9 @@ void add_record_findings(ReportReadiness::Vm& conclusion, const ClusterState& st
 
 // Makes the disks of the VM current, whatever their records show. It has no effect below level 4.
 void accept_use_records(const ClusterState& state, VmState& vm);
+// The same after a restore. Unless that has written all disks, the records still apply, except for
+// the times of the `restored` ones.
+void accept_restored_records(const ClusterState& state, VmState& vm,
+                             const std::set<std::string>& restored);
 
 }  // namespace clusterd

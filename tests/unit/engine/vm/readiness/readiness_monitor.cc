@@ -889,6 +889,48 @@ TEST_CASE_METHOD(Recorded, "use records: a successor blocks only the start after
   CHECK(cause_on(n2) == (has_failed ? CheckCause::replaced : CheckCause::none));
 }
 
+TEST_CASE_METHOD(Recorded, "use records: a finding survives a restore that has written nothing") {
+  declare_web();
+  const UseRecord during_run = stored;
+  web().commanded = DesiredState::stopped;
+  stop(Cause::desired);
+  const bool is_outdated = GENERATE(true, false);
+  const UseRecord foreign{.cluster = other_cluster, .written = stored.written, .plan = "shop"};
+  find(is_outdated ? during_run : foreign);
+  web().holders[*web().last_host] = {};
+  web().operation = VmOperation{.kind = VmOpKind::restore, .executor = *web().last_host};
+  state().partial_disks.insert(kDisk.name);
+  notice_change();
+  web().holders.clear();
+  web().operation.reset();
+  state().partial_disks.clear();
+  notice_change();
+  CHECK(cause_on(n2) == (is_outdated ? CheckCause::outdated_copy : CheckCause::lacks_plan));
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a restore overrides only those of its own disks") {
+  declare_web();
+  const UseRecord during_run = stored;
+  web().commanded = DesiredState::stopped;
+  stop(Cause::desired);
+  find(during_run);
+  const bool is_restored = GENERATE(true, false);
+  accept_restored_records(state(), web(), {is_restored ? kDisk.name : "/srv/other.img"});
+  notice_change();
+  CHECK(excludes(NodePurpose::start) == !is_restored);
+}
+
+TEST_CASE_METHOD(Recorded, "use records: a clone that is mounted over a running disk stays old") {
+  declare_web();
+  const ClusterTime logged = stored.written;
+  ResourceResult clone = stored_on(1, 2, 2);
+  clone.use = UseRecord{.cluster = state().cluster, .written = ClusterTime{logged.ms - 1}};
+  before_checks = [](auto&, auto&) {};
+  set(n1, kDisk, clone);
+  settle();
+  CHECK(web().readiness.uses.written.contains(digest_of(kDisk.name)));
+}
+
 TEST_CASE("use records: a switch and a copy that is ready have a successor") {
   VmState vm;
   vm.definition.running.emplace("disk/vda", DeviceSignature{.source = "/a", .written = true});
