@@ -62,12 +62,12 @@ struct Host {
 TEST_CASE("census: the writers have ended only when their cached writes have") {
   Host host;
   host.storage_hangs = true;
-  CHECK_FALSE(host.ask());
-  CHECK_FALSE(host.ask());
+  const bool is_early = host.ask() || host.ask();
   // A daemon that is restarted and does not join makes no difference.
   host.process("70", "clusterd", kDaemonGroup);
   host.storage_hangs = false;
   host.storage_hangs.notify_all();
+  CHECK_FALSE(is_early);
   CHECK(host.await_proof() == host.outage.down_since);
   CHECK(host.flushes == 1);
 

@@ -928,7 +928,7 @@ TEST_CASE_METHOD(Recorded, "use records: a clone that is mounted over a running 
   before_checks = [](auto&, auto&) {};
   set(n1, kDisk, clone);
   settle();
-  CHECK(web().readiness.uses.written.contains(digest_of(kDisk.name)));
+  CHECK(web().readiness.uses.written.at(digest_of(kDisk.name)) == logged);
 }
 
 TEST_CASE("use records: a switch and a copy that is ready have a successor") {
