@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -198,17 +197,8 @@ Status with_served_disks(const block::JobContext& context, const ReplicaDisks& d
     sockets[target] = servers.emplace_back(std::move(server).value()).socket();
   }
   Status done = use(sockets);
-  auto server = servers.begin();
-  for (const auto& [target, disk] : disks) {
-    // A killed client keeps the lock of an RBD image for 30 s. An activation, which interrupts
-    // other work on the disks, would wait for that while the VM is down.
-    const bool is_rbd = disk.image.options.at("file").at("driver") == "rbd";
-    if (done && access == DiskAccess::write) {
-      done = server->stop();
-    } else if (is_rbd) {
-      std::ignore = server->stop_soon();  // otherwise it is killed
-    }
-    ++server;
+  for (block::DiskServer& server : servers) {
+    if (done && access == DiskAccess::write) done = server.stop();
   }
   return done;
 }

@@ -12,6 +12,7 @@
 #include <memory>
 #include <pugixml.hpp>
 #include <sstream>
+#include <tuple>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
@@ -329,6 +330,10 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
   if (!spawned) return spawned.error();
   DiskServer server(std::move(spawned).value(), socket, context.options.stall_timeout);
   if (std::ranges::count(arguments, "--read-only") == 0) server.written_ = image;
+  const nlohmann::json options = image.options.flatten();
+  for (const auto& [key, value] : options.items()) {
+    if (key.ends_with("/driver") && value == "rbd") server.uses_rbd_ = true;
+  }
   std::string output;
   const auto check = watch_qemu_tool(context, server.process_, "qemu-nbd");
   while (server.process_.exit_fd() >= 0) {
@@ -350,11 +355,11 @@ DiskImage DiskServer::as_image() const {
   return image;
 }
 
-Status DiskServer::stop_soon() {
+DiskServer::~DiskServer() {
   constexpr Duration kCloseTimeout{3000};
-  timeout_ = kCloseTimeout;
-  written_.reset();
-  return stop();
+  if (!uses_rbd_ || process_.pid() < 0) return;
+  process_.send_signal(SIGTERM);
+  std::ignore = process_.wait(kCloseTimeout, [](std::string_view) {});
 }
 
 Status DiskServer::stop() {

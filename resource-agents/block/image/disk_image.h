@@ -119,8 +119,11 @@ class DiskServer {
   // Lets qemu-nbd close the image, which a writer must do. Unless the server is read-only, it then
   // calls allocate_first_block(). Fails unless qemu-nbd exits cleanly.
   [[nodiscard]] Status stop();
-  // Like stop(), for work that has failed or has only read. It waits just a few seconds.
-  [[nodiscard]] Status stop_soon();
+
+  // A server of an RBD image first gets a few seconds to close it. Even a reader can hold the
+  // image's lock, and after a kill, the next writer would wait 30 s for that.
+  ~DiskServer();
+  DiskServer(DiskServer&&) noexcept = default;
 
  private:
   DiskServer(ChildProcess process, std::string socket, Duration timeout)
@@ -130,6 +133,7 @@ class DiskServer {
   std::string socket_;
   Duration timeout_;                  // for stop()
   std::optional<DiskImage> written_;  // unless it is read-only
+  bool uses_rbd_ = false;
 };
 
 }  // namespace clusterd::block

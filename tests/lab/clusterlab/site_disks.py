@@ -33,9 +33,11 @@ class SiteDisk:
                         *commands, self.urls[site]], timeout=DEADLINE).stdout)
 
     def fill(self, site: Cluster, mebibytes: int) -> None:
-        """Writes every byte. The data compresses well, which shortens only the first copy."""
-        self.run_qemu_io(site, [f"write -P {1 + offset // FILL_MIB % 255} {offset}M {FILL_MIB}M"
-                                for offset in range(0, mebibytes, FILL_MIB)])
+        """Writes every byte. The data compresses well, which shortens only the first copy. The
+        first MiB has zeros, because the guest searches it for the end of its records."""
+        writes = [f"write -P {1 + offset // FILL_MIB % 255} {offset}M {FILL_MIB}M"
+                  for offset in range(0, mebibytes, FILL_MIB)]
+        self.run_qemu_io(site, [*writes, "write -P 0 0 1M"])
 
     def compare(self) -> None:
         """Raises LabError unless the images of both sites have the same content."""
@@ -92,6 +94,10 @@ class RbdDisk(SiteDisk):
         counters = [json.loads(ceph.command("daemon", "osd.0", "perf", "dump", "osd"))["osd"]
                     for ceph in self._clusters]
         return sum(int(one["op_r_out_bytes"]) for one in counters)
+
+    def blocklists(self) -> list[str]:
+        """Returns the clients that each site has blocklisted, as it does to break a lock."""
+        return [str(ceph.command("osd", "blocklist", "ls")) for ceph in self._clusters]
 
 
 def protect_disks(sites: Sites, disks: Sequence[SiteDisk], **plan: object) -> None:

@@ -106,7 +106,8 @@ class Lab:
 
 
 def changes_only(scenario, lab):
-    """Switchovers in both directions read only the changes."""
+    """Switchovers in both directions read only the changes, and leave no RBD lock."""
+    blocklists = lab.rbd.blocklists()
     for _ in range(2):
         before = [disk.bytes_read() for disk in lab.disks]
         with lab.switchover():
@@ -116,6 +117,7 @@ def changes_only(scenario, lab):
         scenario.step(f"both sites have read these MiB: {read}")
         expect(max(read.values()) < DISK_MIB / 2, f"a disk was read in full: {read}")
         lab.compare()
+    expect(lab.rbd.blocklists() == blocklists, "no writer has waited for the lock of a dead client")
 
 
 def device_write(_scenario, lab):
