@@ -30,6 +30,8 @@ void RenameWorkload::act(Prng& prng) {
   const SimNode& via =
       cluster_.node(static_cast<std::uint32_t>(prng.below(cluster_.options().nodes)) + 1);
   if (!via.running() || via.state().config.vms.empty()) return;
+  // An earlier level would delete the VM and declare it again, which V17 does not cover.
+  if (via.state().feature_level < 4) return;
   const VmDeclarations& vms = via.state().config.vms;
   const std::string alias = "alias" + std::to_string(prng.below(2));
   if (vms.contains(alias)) return rename(via, alias, name_of(vms.at(alias).domain.uuid));
