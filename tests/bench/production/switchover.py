@@ -1,6 +1,6 @@
 """The downtime of a switchover on a block device and on RBD, measured as in change_record.py.
 
-Every byte of the disks has data. The larger disk and its replica need 16 GiB in /var/tmp.
+The disks are full of data. The larger disk and its replica need 16 GiB in /var/tmp.
 """
 
 import argparse
