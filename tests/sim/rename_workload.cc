@@ -30,8 +30,6 @@ void RenameWorkload::act(Prng& prng) {
   const SimNode& via =
       cluster_.node(static_cast<std::uint32_t>(prng.below(cluster_.options().nodes)) + 1);
   if (!via.running() || via.state().config.vms.empty()) return;
-  // An earlier level would delete the VM and declare it again, which V17 does not cover.
-  if (via.state().feature_level < 4) return;
   const VmDeclarations& vms = via.state().config.vms;
   const std::string alias = "alias" + std::to_string(prng.below(2));
   if (vms.contains(alias)) return rename(via, alias, name_of(vms.at(alias).domain.uuid));
@@ -59,8 +57,15 @@ bool RenameWorkload::wind_up() {
 
 // libvirt would reject the start or a later migration, and both would use the same UEFI variables.
 void Checkers::check_domain_name(const SimHost& host, const DispatchStart& request) {
-  domain_names_[request.op] = request.name;
   const DaemonView view = view_of_(host.id);
+  // An earlier level takes a rename for a deletion and a new declaration.
+  if (view.known && view.state->feature_level < 4) return;
+  domain_names_[request.op] = request.name;
+  // A guest that is reverted with virsh shows the start of its snapshot, but keeps this name.
+  if (const auto snapshot = env_.world.snapshots.find(request.vm);
+      snapshot != env_.world.snapshots.end()) {
+    domain_names_[snapshot->second.started_by] = request.name;
+  }
   // An untrusted state (R10) may lack a rename.
   if (!view.known || view.state->untrusted_since != ClusterTime{}) return;
   for (const auto& [id, other] : env_.world.hosts()) {
