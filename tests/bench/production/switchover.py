@@ -8,7 +8,7 @@ import functools
 from collections.abc import Callable
 
 from clusterlab.cluster import Cluster, down
-from clusterlab.site_disks import DeviceDisk, RbdDisk, SiteDisk, protect_disks
+from clusterlab.site_disks import DeviceDisk, RbdDisk, SiteDisk, compare_disks, protect_disks
 from clusterlab.sites import Sites, recovery_name
 
 from . import Ratio
@@ -30,7 +30,7 @@ def downtime(options: argparse.Namespace, create: CreateDisk, mebibytes: int) ->
         disk = create(sites, "vdb", mebibytes)
         protect_disks(sites, [disk], history="10s")
         seconds = float(median_downtime(sites, mebibytes, disk.target))
-        disk.compare()
+        compare_disks(sites, [disk])
         return seconds
     finally:
         down(NAME)

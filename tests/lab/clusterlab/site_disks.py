@@ -7,9 +7,11 @@ from typing import Any
 
 from . import guests
 from .cluster import Cluster
+from .guest_exec import in_guest
 from .sites import Sites
 from .storage_servers import POOL, Ceph
 from .system import run
+from .wait import wait_until
 
 MIB = 1 << 20
 FILL_MIB = 32  # of one write
@@ -39,11 +41,12 @@ class SiteDisk:
                   for offset in range(0, mebibytes, FILL_MIB)]
         self.run_qemu_io(site, [*writes, "write -P 0 0 1M"])
 
-    def compare(self) -> None:
-        """Raises LabError unless the images of both sites have the same content."""
+    def is_equal(self) -> bool:
+        """Returns whether the images of both sites have the same content."""
         first, second = self.formats.values()
-        run([*self.prefix, "qemu-img", "compare", "-U", "-T", "none", "-f", first, "-F", second,
-             *self.urls.values()], timeout=DEADLINE)
+        result = run([*self.prefix, "qemu-img", "compare", "-U", "-T", "none", "-f", first,
+                      "-F", second, *self.urls.values()], timeout=DEADLINE, check=False)
+        return bool(result.returncode == 0)
 
 
 class DeviceDisk(SiteDisk):
@@ -98,6 +101,16 @@ class RbdDisk(SiteDisk):
     def blocklists(self) -> list[str]:
         """Returns the clients that each site has blocklisted, as it does to break a lock."""
         return [str(ceph.command("osd", "blocklist", "ls")) for ceph in self._clusters]
+
+
+def compare_disks(sites: Sites, disks: Sequence[SiteDisk]) -> None:
+    """Raises WaitTimeout unless each replica becomes equal to its disk. The guest writes no records
+    to the disks meanwhile."""
+    devices = " ".join(f"/dev/{disk.target}" for disk in disks)
+    in_guest(sites, "vm1", f"for disk in {devices}; do blockdev --setro $disk; done")
+    for disk in disks:
+        wait_until(disk.is_equal, 60.0, f"the replica of {disk.target} is equal", 1.0)
+    in_guest(sites, "vm1", f"for disk in {devices}; do blockdev --setrw $disk; done")
 
 
 def protect_disks(sites: Sites, disks: Sequence[SiteDisk], **plan: object) -> None:

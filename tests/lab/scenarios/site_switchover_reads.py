@@ -22,7 +22,13 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import view  # noqa: E402
 from clusterlab.guest_exec import in_guest, virsh_of  # noqa: E402
 from clusterlab.scenario import Failure, expect, run  # noqa: E402
-from clusterlab.site_disks import MIB, DeviceDisk, RbdDisk, protect_disks  # noqa: E402
+from clusterlab.site_disks import (  # noqa: E402
+    MIB,
+    DeviceDisk,
+    RbdDisk,
+    compare_disks,
+    protect_disks,
+)
 from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.storage_servers import CEPH_PROGRAMS  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -100,9 +106,7 @@ class Lab:
             self.sites.wan.heal()
 
     def compare(self):
-        """Raises LabError unless each disk equals its replica."""
-        for disk in self.disks:
-            disk.compare()
+        compare_disks(self.sites, self.disks)
 
 
 def changes_only(scenario, lab):
