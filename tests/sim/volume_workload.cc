@@ -4,7 +4,9 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
+#include "clusterd/notices/volumes.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/readiness.h"
 #include "tests/sim/volumes.h"
@@ -141,6 +143,18 @@ void VolumeWorkload::attach_or_detach(const SimNode& via, VmId vm, const std::st
 void VolumeWorkload::quiet() {
   quiet_ = true;
   cluster_.env().volumes->failing_jobs = 0;
+}
+
+void VolumeWorkload::unblock() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  const ClusterState state = best->state();
+  for (const auto& [id, task] : state.tasks.open) {
+    if (task.kind == TaskKind::create_volume && state.volumes.jobs.contains(id.entry) &&
+        kVolumeTask.describe(state, task, state.time) == notice::volume_needs_sound_node) {
+      cluster_.send(best->id(), CancelTask{id, false});
+    }
+  }
 }
 
 void VolumeWorkload::check(Prng& /*prng*/) {

@@ -28,6 +28,8 @@ class VolumeWorkload final : public Actor {
 
   void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   void quiet() override;
+  // Cancels the jobs that only a node with a lasting fault could do.
+  void unblock() override;
   void check(Prng& prng) override;
 
  private:
