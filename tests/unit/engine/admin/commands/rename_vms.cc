@@ -94,6 +94,12 @@ TEST_CASE_METHOD(Renaming, "rename: no other VM gets the name of a domain that m
   must(declare("web"));
 }
 
+TEST_CASE_METHOD(Renaming, "rename: a domain keeps its name until its restore has stopped it") {
+  must(rename({{"web", "shop"}}));
+  state().vms.at(web).operation.emplace().kind = VmOpKind::restore;
+  CHECK(is_rejected(rename({{"db", "web"}}), notice::rename_domain_name_in_use));
+}
+
 TEST_CASE_METHOD(Renaming, "rename: stopped VMs swap their names, with the rules that name them") {
   state().config.vms["web"].policy.start_after = Names{"db"};
   must(rename({{"db", "old"}, {"old", "db"}}));
