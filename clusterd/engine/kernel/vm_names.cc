@@ -7,7 +7,7 @@
 namespace clusterd {
 
 const std::string& domain_name_of(const VmState& vm) {
-  const bool prepares_start = vm.operation && is_disk_job(vm.operation->kind) && !active_on(vm);
+  const bool prepares_start = vm.operation && is_disk_job(vm.operation->kind);
   return vm.live.domain_name.empty() || prepares_start ? vm.name : vm.live.domain_name;
 }
 

@@ -115,7 +115,9 @@ std::vector<Finding> check_vm_names(const ClusterState& state, const VmRenames& 
     const bool may_run = !vm.holders.empty() || vm.stale_target || vm.hold;
     const bool is_renamed = !vm.tombstone && renames.contains(vm.name);
     if (!may_run || (vm.live.domain_name.empty() && !is_renamed)) continue;
-    const std::string& name = domain_name_of(vm);
+    // A restore prepares a domain with the new name, but stops the running one only later.
+    const bool has_old_domain = active_on(vm) && !vm.live.domain_name.empty();
+    const std::string& name = has_old_domain ? vm.live.domain_name : domain_name_of(vm);
     const auto other = declared.find(name);
     if (other == declared.end() || other->second.domain.uuid == id) continue;
     if (vm_by_name(state, name) == other->second.domain.uuid) continue;  // it has the name already
