@@ -101,7 +101,7 @@ def lost_record_returns(scenario, ceph):
     first = use_record()
     expect(first.startswith("clusterd-use-1\t"), f"the running VM has written a record: {first}")
     ceph.rados("rm", "clusterd_record.vm1")
-    cluster.ctl_json("n2", "doctor")
+    cluster.node("n1").kill_service("clusterd")  # the next periodic check is minutes away
     wait_until(lambda: use_record() > first, DEADLINE, "the image has a later record", 1.0)
     wait_until(lambda: not vms(cluster, "n2")["vm1"]["readiness"]["problems"], DEADLINE,
                "all nodes are ready", 0.5)
