@@ -156,7 +156,7 @@ Result<bool> seed_disks(const block::JobContext& context, const RepositoryAccess
     return Error{failure->message};
   }
   const auto& point = std::get<mover::PointContent>(read);
-  mover::Restore request{vm.str(), point.point.id, {}};
+  mover::Restore request{vm.str(), point.point.id, {}, point.point.snapshot};
   std::vector<block::Destination> destinations;
   for (const mover::ManifestDisk& disk : point.manifest.disks) {
     const auto listed = std::ranges::find_if(point.point.disks, [&](const PointDisk& one) {

@@ -51,7 +51,8 @@ std::uint64_t SourcePoint::space_for(const block::Destination& disk) const {
 }
 
 mover::Outcome<mover::Verified> SourcePoint::verify(const Destinations& disks) const {
-  mover::Verify request{.vm = serve_.vm, .point = content_.point.id};
+  mover::Verify request{
+      .vm = serve_.vm, .point = content_.point.id, .snapshot = content_.point.snapshot};
   for (const block::Destination& disk : disks) request.targets.push_back(saved_as(disk));
   return mover::run_mover(repository_, request, mover_options(context_), context_.cancelled);
 }
@@ -60,7 +61,8 @@ RestoreFailure SourcePoint::copy_to(const block::JobContext& context, const Dest
                                     std::vector<mover::TargetDisk> targets) {
   if (disks.empty()) return std::nullopt;
   const auto written =
-      write_point(context, repository_, disks, {serve_.vm, content_.point.id, std::move(targets)});
+      write_point(context, repository_, disks,
+                  {serve_.vm, content_.point.id, std::move(targets), content_.point.snapshot});
   if (const auto* failure = std::get_if<mover::Failure>(&written)) return failed_job(*failure);
   copied_.bytes_read += std::get<mover::Restored>(written).bytes_read;
   copied_.bytes_written += std::get<mover::Restored>(written).bytes_written;

@@ -20,6 +20,7 @@ sys.dont_write_bytecode = True
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
 sys.path.insert(0, os.path.join(ROOT, "tests", "lab"))
 
+from clusterlab.backups import weaken_key  # noqa: E402
 from clusterlab.mover import VM, Image, Store  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.system import run, write_file  # noqa: E402
@@ -134,6 +135,42 @@ def damage_data(store):
         pack.write(b"damaged")
 
 
+def snapshot_of(store, point):
+    return store.require("read_point", vm=VM, point=point)["point"]["snapshot"]
+
+
+def test_known_snapshot(binaries, folder):
+    """A restore uses the snapshot that its job has found, but only if that has the point."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    weaken_key(store.location, store.password_file)
+    disk = random_image(folder, 2)
+    content = disk.content()
+    store.back_up("p1", [disk])
+    seal = max(glob.glob(store.location + "/snapshots/*"), key=os.path.getmtime)
+    disk.write(MIB, b"before p2")
+    store.back_up("p2", [disk])
+    known = snapshot_of(store, "p1")
+
+    def expect_restored(snapshot):
+        disk.write(MIB, b"to be replaced")
+        reply = store.restore("p1", disk, snapshot=snapshot)
+        expect(reply["kind"] == "restored" and disk.content() == content, f"{snapshot}: {reply}")
+
+    for wrong in (snapshot_of(store, "p2"), "0" * 64, "../ids/" + known):
+        expect_restored(wrong)
+    # The catalog lacks a point without a seal, so these requests succeed only without the catalog.
+    os.unlink(seal)
+    expect_restored(known)
+    verify = {"vm": VM, "point": "p1", "targets": ["vda"]}
+    store.require("verify", snapshot=known, **verify)
+    for wrong in ("", "0" * 64, "../ids/" + known):
+        expect_failure(store.run("verify", snapshot=wrong, **verify), "point_missing")
+    damage_data(store)
+    expect_failure(store.run("verify", snapshot=known, **verify), "repository_damaged")
+    expect_failure(store.restore("p1", disk, snapshot=known), "repository_damaged")
+
+
 def test_restore(binaries, folder):
     """A restore is exact on any previous content, and a rollback writes only changed blocks."""
     store = Store(binaries, folder, "vault")
@@ -147,7 +184,8 @@ def test_restore(binaries, folder):
     store.back_up("p2", [disk])
     disk.write(6 * MIB, b"after p2")
 
-    reply = store.restore("p1", disk, compare=True, changes={"p2": [[6 * MIB, 7 * MIB]]})
+    reply = store.restore("p1", disk, snapshot=snapshot_of(store, "p1"), compare=True,
+                          changes={"p2": [[6 * MIB, 7 * MIB]]})
     expect(disk.content() == first, f"the rollback differs: {reply}")
     # The first block is always written.
     expect((reply["bytes_read"], reply["bytes_written"]) == (3 * MIB + 512, 3 * 65536), reply)

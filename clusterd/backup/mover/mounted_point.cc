@@ -12,6 +12,7 @@
 
 #include "clusterd/backup/mover/catalog.h"
 #include "clusterd/backup/mover/context.h"
+#include "clusterd/backup/mover/jobs.h"
 
 namespace clusterd::mover {
 namespace {
@@ -82,6 +83,18 @@ Outcome<MountedPoint> MountedPoint::open(const Restic& restic, const std::string
   mounted.points_ = std::move(std::get<Catalog>(catalog).points);
   if (auto failure = mounted.load(std::move(std::get<Point>(point)))) return std::move(*failure);
   return started;
+}
+
+Outcome<MountedPoint> MountedPoint::reopen(const Restic& restic, const std::string& vm,
+                                           const std::string& id, const std::string& snapshot) {
+  if (is_safe_name(snapshot)) {
+    auto started = start(restic, {"--path-template", "ids/%I"});
+    if (std::holds_alternative<Failure>(started)) return started;
+    auto failure = std::get<MountedPoint>(started).load({.id = id, .vm = vm, .snapshot = snapshot});
+    if (!failure) return started;
+    if (!is_about_content(*failure)) return std::move(*failure);
+  }
+  return open(restic, vm, id);
 }
 
 Outcome<MountedPoint> MountedPoint::open_unsealed(const Restic& restic, Point point) {

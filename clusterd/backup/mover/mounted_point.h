@@ -33,6 +33,12 @@ class MountedPoint {
   // point that select_point() finds. `restic` must outlive the result. Call it on the main thread.
   [[nodiscard]] static Outcome<MountedPoint> open(const Restic& restic, const std::string& vm,
                                                   const std::string& selector);
+  // Like open(), for the point `id` that an earlier request has found in `snapshot`. It saves the
+  // run of restic that lists the catalog, so manifest_of() may find no other point. If `snapshot`
+  // is empty or does not have that point, it calls open().
+  [[nodiscard]] static Outcome<MountedPoint> reopen(const Restic& restic, const std::string& vm,
+                                                    const std::string& id,
+                                                    const std::string& snapshot);
   // Like open(), for a point whose data a Backup has just stored.
   [[nodiscard]] static Outcome<MountedPoint> open_unsealed(const Restic& restic, Point point);
 

@@ -51,7 +51,7 @@ std::optional<Failure> compare_stored(const std::string& root, const StoredSegme
   const ManifestDisk& disk = *segment.disk;
   buffer.resize(disk.segment_length(segment.index));
   const std::string path = root + "/" + segment_path(disk.target, segment.index);
-  const bool is_readable = read_segment(path, buffer.size(), 0, buffer) == 0;
+  const bool is_readable = read_segment_once(path, buffer.size(), 0, buffer) == 0;
   if (is_readable && digest_of(buffer) == disk.digests[segment.index]) return std::nullopt;
   return Failure{
       FailureCode::repository_damaged,

@@ -37,7 +37,7 @@ std::optional<Failure> read_piece(const std::string& root, const ManifestDisk& d
                                   std::uint64_t index, std::uint64_t within,
                                   std::span<char> piece) {
   const std::string path = root + "/" + segment_path(disk.target, index);
-  if (read_segment(path, disk.segment_length(index), within, piece) == 0) return std::nullopt;
+  if (read_segment_once(path, disk.segment_length(index), within, piece) == 0) return std::nullopt;
   return Failure{FailureCode::repository_damaged,
                  fmt::format("cannot read byte {} of {} from the restore point",
                              index * disk.segment_size + within, disk.target)};
@@ -267,7 +267,12 @@ Reply perform(const Restic& restic, const Restore& request) {
     auto failure = disks.emplace_back(target, totals).connect(timeout);
     if (failure) return std::move(*failure);
   }
-  auto opened = MountedPoint::open(restic, request.vm, request.point);
+  // Only the catalog has the points to which the changes refer.
+  const bool has_changes = std::ranges::any_of(
+      request.disks, [](const TargetDisk& disk) { return !disk.changes.empty(); });
+  auto opened = has_changes
+                    ? MountedPoint::open(restic, request.vm, request.point)
+                    : MountedPoint::reopen(restic, request.vm, request.point, request.snapshot);
   if (auto* failure = std::get_if<Failure>(&opened)) return std::move(*failure);
   MountedPoint& point = std::get<MountedPoint>(opened);
   std::uint64_t total = 0;
@@ -298,7 +303,7 @@ Reply perform(const Restic& restic, const Restore& request) {
 }
 
 Reply perform(const Restic& restic, const Verify& request) {
-  auto opened = MountedPoint::open(restic, request.vm, request.point);
+  auto opened = MountedPoint::reopen(restic, request.vm, request.point, request.snapshot);
   if (auto* failure = std::get_if<Failure>(&opened)) return std::move(*failure);
   MountedPoint& point = std::get<MountedPoint>(opened);
   std::vector<const ManifestDisk*> disks;

@@ -389,6 +389,8 @@ struct Restore {
   std::string vm;  // these two are as in ReadPoint
   std::string point;
   std::vector<TargetDisk> disks;
+  // Optional: Point::snapshot from a ReadPoint of the same job, which saves listing the points.
+  std::string snapshot = {};
 };
 
 struct Verified {
@@ -402,6 +404,7 @@ struct Verify {
   std::string vm;  // these two are as in ReadPoint
   std::string point;
   std::vector<std::string> targets;
+  std::string snapshot = {};  // as in Restore
 };
 
 struct DataRead {

@@ -87,10 +87,8 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
                                      const std::vector<std::string>& tail) {
   SpawnRequest request{.command = head};
   // qemu-nbd allocates a buffer for each request. By default, glibc maps new pages for each, which
-  // takes nearly half of the time in which it serves a whole image.
-  if (image.confinement == Confinement::read_only) {
-    request.environment = {"MALLOC_MMAP_THRESHOLD_=33554432", "MALLOC_TRIM_THRESHOLD_=268435456"};
-  }
+  // takes nearly half of the time in which it reads or writes a whole image.
+  request.environment = {"MALLOC_MMAP_THRESHOLD_=33554432", "MALLOC_TRIM_THRESHOLD_=268435456"};
   const auto files = libvirt::pass_secrets(image.secrets, request.command);
   if (!files) return files.error();
   for (const Descriptor& file : files.value()) request.pass_fds.push_back(file.get());

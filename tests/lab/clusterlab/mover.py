@@ -191,12 +191,12 @@ class Store:
             image.track(point)
         return reply
 
-    def restore(self, point, image, vm=VM, settings=None, **disk):
+    def restore(self, point, image, vm=VM, settings=None, snapshot="", **disk):
         """Writes the point's disk with the image's target to the image. Returns the reply."""
         with contextlib.ExitStack() as stack:
             path = stack.enter_context(image.exported("--discard=unmap"))
             sockets = connect(stack, path, CONNECTIONS + 1)
-            return self.start("restore", settings, sockets, vm=vm, point=point,
+            return self.start("restore", settings, sockets, vm=vm, point=point, snapshot=snapshot,
                               disks=[{"target": image.target, "sockets": sockets, **disk}]).reply()
 
 

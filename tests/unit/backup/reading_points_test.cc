@@ -1,4 +1,5 @@
 #include <fcntl.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <fstream>
@@ -119,6 +120,24 @@ TEST_CASE_METHOD(Bench, "A raw file does not begin with a hole after it was writ
   const Descriptor file(::open(disk_path().c_str(), O_RDONLY | O_CLOEXEC));
   CHECK(::lseek(file.get(), 0, SEEK_DATA) == 0);
   CHECK(std::filesystem::file_size(disk_path()) == kSize + 512);
+}
+
+TEST_CASE_METHOD(Bench, "The server of a written disk maps no new pages for each request") {
+  REQUIRE(prepare("raw", true, kSize));
+  auto started = block::DiskServer::start(context, destination("raw", true).image, {});
+  REQUIRE(started);
+  block::DiskServer writer = std::move(started).value();
+  const block::DiskImage served = writer.as_image();
+  REQUIRE(block::run_qemu_img(context, served, "bench",
+                              {"-w", "-c", "256", "-d", "4", "-s", "1M", served.name()}));
+  // The page faults of a child are counted when it is reaped.
+  rusage before{};
+  rusage after{};
+  REQUIRE(::getrusage(RUSAGE_CHILDREN, &before) == 0);
+  REQUIRE(writer.stop());
+  REQUIRE(::getrusage(RUSAGE_CHILDREN, &after) == 0);
+  constexpr long kWrittenPages = 65'536;
+  CHECK(after.ru_minflt - before.ru_minflt < kWrittenPages / 2);
 }
 
 TEST_CASE_METHOD(Bench, "An image that another program has locked is not replaced") {
