@@ -556,6 +556,12 @@ bool Controller::is_forming_view() const {
 }
 
 LocalView Controller::local_view() const {
+  LocalView local = standing();
+  local.replication = impl_->replication.observed();
+  return local;
+}
+
+LocalView Controller::standing() const {
   LocalView local;
   local.node = impl_->self().node;
   local.quorate = impl_->quorate();
@@ -563,7 +569,6 @@ LocalView Controller::local_view() const {
   local.coordinator = impl_->is_coordinator();
   local.hypervisor_up = impl_->domains.is_connected();
   local.waiting = impl_->waiting();
-  local.replication = impl_->replication.observed();
   local.copies = impl_->migrations.progress();
   local.load = impl_->load.samples();
   local.guests = impl_->health.shared_guests();

@@ -46,6 +46,8 @@ class Controller {
   [[nodiscard]] const NodeIdentity& self() const;
   [[nodiscard]] const ClusterState& state() const;
   [[nodiscard]] LocalView local_view() const;
+  // The same without the reports on replication, whose copy takes time for each VM.
+  [[nodiscard]] LocalView standing() const;
   // Returns the cluster time that corresponds to `now` on this node.
   [[nodiscard]] ClusterTime cluster_time(Instant now) const;
   [[nodiscard]] bool is_unwritable() const;

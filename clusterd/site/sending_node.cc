@@ -27,6 +27,10 @@ constexpr Duration kStoppedVmDelay{500};  // a switchover asks for its final del
 // The longest time that each site reads for a slice of the check. While the check is behind, the
 // cycles of a plan with a long RPO have pauses of this length.
 constexpr Duration kLongestSliceTime{10'000};
+// The acceptance of a read needs a log entry. The stopped VMs ask for it at the same instants,
+// which are at most this far apart, so that they share one.
+constexpr Duration kLongestAcceptanceStep{1000};
+constexpr int kAcceptanceStepsPerPeriod = 5;
 constexpr Duration kStopPoll{1000};
 
 // A thread is replaced when any of this changes.
@@ -233,7 +237,12 @@ class SendingThread {
   bool await_acceptance() {
     static std::atomic<std::uint64_t> reads{0};
     const std::uint64_t read = ++reads;
+    const Duration step =
+        std::clamp(work_.period / kAcceptanceStepsPerPeriod, Duration(1), kLongestAcceptanceStep);
+    const auto now = libvirt::Clock::now();
     std::unique_lock lock(mutex_);
+    changed_.wait_until(lock, now + step - now.time_since_epoch() % step,
+                        [this] { return task_.has_value() || interrupted(); });
     if (!retired_) post_(StoppedVmRead{vm_, work_.sent.run, read});
     while (!interrupted() && accepted_read_ != read) changed_.wait_for(lock, kStopPoll);
     return !interrupted();

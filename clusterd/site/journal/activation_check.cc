@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <chrono>
 #include <vector>
 
 #include "clusterd/base/units.h"
@@ -19,19 +20,28 @@
 namespace clusterd::site {
 namespace {
 
+// Returns whether the image needs no other file.
+Result<bool> open_with_qemu(const ReplicaJob& job, const block::DiskImage& image) {
+  if (Status opened = block::check_readable(job.context, image); !opened) return opened.error();
+  if (image.format != "qcow2") return image.format == "raw";
+  const auto found = block::inspect_image(job.context, image);
+  if (!found) return found.error();
+  if (found.value().is_corrupt) return Error{"QEMU has marked the image as corrupt"};
+  return found.value().backing_name.empty();
+}
+
 // Takes no lock, so that it disturbs neither a test nor an operator who copies the disk.
 Status check_replica_disk(const ReplicaJob& job, const ReplicaDisk& disk, std::uint64_t size,
-                          bool is_pinned) {
+                          const ActivationMeans& means) {
   const block::DiskImage& image = disk.image;
   if (auto fits = block::check_destination(disk.destination(true), size); !fits)
     return fits.error();
-  if (Status opened = block::check_readable(job.context, image); !opened) return opened;
-  if (image.format == "qcow2") {
-    const auto found = block::inspect_image(job.context, image);
-    if (!found) return found.error();
-    if (found.value().is_corrupt) return Error{"QEMU has marked the image as corrupt"};
-  }
-  if (is_pinned || image.path.empty()) return ok_status();
+  OpenedImages none;
+  OpenedImages& known = means.is_rehearsal && !disk.lists_backing_chain() ? *means.opened : none;
+  const Status opened = known.check(image, std::chrono::system_clock::now(),
+                                    [&] { return open_with_qemu(job, image); });
+  if (!opened) return opened;
+  if (means.is_pinned || image.path.empty()) return ok_status();
   return block::check_unlocked(disk.destination(true));
 }
 
@@ -90,7 +100,7 @@ Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64
   if (Status fresh = check_reads_no_replica(job, recovered.value().xml); !fresh) return fresh;
   for (const auto& [id, disk] : disks) {
     if (!point.disks.contains(id)) continue;
-    const Status usable = check_replica_disk(job, disk, point.disks.at(id), means.is_pinned);
+    const Status usable = check_replica_disk(job, disk, point.disks.at(id), means);
     if (!usable) return usable.error().in("cannot use " + disk.identity.location);
   }
   const Status firmware = check_point_firmware(job, files.value().firmware, recovered.value().xml);
@@ -116,7 +126,7 @@ Result<bool> is_room_doubtful(const ReplicaJob& job, const ReplicaDisks& disks,
     }
     const std::string& path = disk.image.path;
     const block::ActingAs acting(disk.image.user);
-    struct stat status {};
+    struct stat status{};
     if (::stat(path.c_str(), &status) != 0) return system_error("cannot examine " + path, errno);
     const auto space = measure_space(path);
     if (!space) return space.error();

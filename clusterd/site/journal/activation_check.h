@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 
+#include "clusterd/site/journal/opened_images.h"
 #include "clusterd/site/journal/replica_writer.h"
 
 namespace clusterd::site {
@@ -17,6 +18,7 @@ struct ActivationMeans {
   // Applies the next batch of deltas up to the given point, with undo deltas. Returns false if none
   // can be applied now.
   std::function<Result<bool>(std::uint64_t)> apply_batch;
+  OpenedImages* opened = nullptr;  // a rehearsal needs it
 };
 
 // Fails unless the prepared replica has the point of `task`, its journal can be read and written,

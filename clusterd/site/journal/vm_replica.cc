@@ -342,7 +342,7 @@ Status VmReplica::check(const ReplicaJob& job, const ReceivedPlan& plan, Replica
   for (const ClusterTime instant : reported_instants(journal_.log->content(), plan.kept)) {
     failover.point = instant;
   }
-  ActivationMeans means{task == nullptr, is_pinned(), plan.replicas.size(), {}};
+  ActivationMeans means{task == nullptr, is_pinned(), plan.replicas.size(), {}, &opened_};
   lock.unlock();
   means.apply_batch = [&](std::uint64_t number) -> Result<bool> {
     lock.lock();

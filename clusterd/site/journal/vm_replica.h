@@ -18,6 +18,7 @@
 
 #include "clusterd/ports/replication.h"
 #include "clusterd/site/delta/data_protocol.h"
+#include "clusterd/site/journal/opened_images.h"
 #include "clusterd/site/journal/pinned_point.h"
 #include "clusterd/site/journal/replica_writer.h"
 #include "clusterd/site/journal/retention.h"
@@ -137,6 +138,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   const VmId vm_;
   const std::weak_ptr<void> predecessor_;
   const std::shared_ptr<void> pins_ = std::make_shared<char>();
+  OpenedImages opened_;  // for the thread that works on the disks
 
   std::mutex control_;  // taken after mutex_, and never held during I/O
   Orders orders_;

@@ -128,17 +128,22 @@ void ReplicationExecutor::configure(StepContext& context, bool fenced) {
   const bool current = context.may_act() && !view_blocker(state);
   const bool may_begin = current && context.stable(state.durable_floor) &&
                          context.durable_everywhere(state.durable_floor);
-  Assignment wanted = assigned_;
-  std::erase_if(wanted.vms, [&](const auto& entry) {
+  const auto is_withheld = [&](const auto& entry) {
     const AssignedVm& vm = entry.second;
     if (!may_work || (vm.kept && leaving_.contains(vm.plan))) return true;
     // The other nodes start a VM without waiting for a node that is not synced.
     if (!vm.kept && !vm.active && !context.synced()) return true;
     const auto known = configured_.vms.find(entry.first);
     return !may_begin && (known == configured_.vms.end() || known->second != vm);
-  });
+  };
   // The first request also ends the work of an earlier daemon.
-  if (revision_ != 0 && wanted == configured_ && (informed_ || !may_begin)) return;
+  const bool is_informed = revision_ != 0 && (informed_ || !may_begin);
+  if (is_informed && assigned_ == configured_ && std::ranges::none_of(assigned_.vms, is_withheld)) {
+    return;
+  }
+  Assignment wanted = assigned_;
+  std::erase_if(wanted.vms, is_withheld);
+  if (is_informed && wanted == configured_) return;
   ConfigureReplication request = replication_request(state, wanted);
   request.revision = ++revision_;
   informed_ = may_begin;
