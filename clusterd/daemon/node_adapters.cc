@@ -150,6 +150,7 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
     loop_.post([this, line] { hooks_.log(qb::LogLevel::info, line); });
   };
   options.domain_started = [this](VmId vm) { disks_.on_domain_started(vm); };
+  options.domain_changed = [this](VmId vm) { disks_.on_domain_changed(vm); };
   options.io_error = [this](VmId vm, const std::string& alias) {
     if (!alias.empty()) disks_.on_io_error(vm, alias);
     bitmaps_->on_io_error(vm);

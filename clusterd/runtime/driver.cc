@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <span>
 #include <utility>
 
 #include "clusterd/codec/record.h"
@@ -28,6 +29,13 @@ constexpr std::size_t kLargeMessage = 2 * 1024 * 1024;
 constexpr std::size_t kManyVms = 1000;
 // Well below the gap between two steps that ViewProtocol takes for a suspension.
 constexpr Duration kPendingInterval{250};
+
+bool declares_many_vms(const Effect& effect) {
+  const auto* sent = std::get_if<Multicast>(&effect);
+  if (sent == nullptr) return false;
+  const auto* change = std::get_if<ChangeConfiguration>(&sent->message.body);
+  return change != nullptr && change->upsert.vms.size() >= kManyVms;
+}
 
 std::string log_text(const Notice& line) {
   return fmt::format("{} [{}]", render(line), line.code());
@@ -116,7 +124,7 @@ void Driver::run_pending(Instant now) {
   if (exited_) return;
   outbox_.pump();
   cut_snapshot_when_due();
-  if (callbacks_.state) callbacks_.state(controller_.state(), controller_.local_view());
+  if (callbacks_.state) callbacks_.state(controller_.state(), controller_.standing());
 }
 
 bool Driver::is_turn_over() const {
@@ -275,12 +283,27 @@ void Driver::step(Event&& event) {
   if (exited_) return;
   ++counters_.steps;
   if (ports_.recorder != nullptr) ports_.recorder->before(controller_, now_, event);
+  const bool ends_round = std::holds_alternative<InputsDrained>(event);
   const Effects& effects = controller_.step(now_, std::move(event));
   if (ports_.recorder != nullptr) ports_.recorder->after(effects);
   if (callbacks_.stepped) callbacks_.stepped(controller_.state());
-  for (const Effect& effect : effects) {
-    if (exited_) return;
-    std::visit([this](const auto& what) { execute(what); }, effect);
+  const auto execute_all = [this](std::span<const Effect> all) {
+    for (const Effect& effect : all) {
+      if (exited_) return;
+      std::visit([this](const auto& what) { execute(what); }, effect);
+    }
+  };
+  // Such a change has just been decided, and encoding it takes long too. The effects stay valid,
+  // because no step comes before the next turn.
+  const auto large = ends_round ? std::ranges::find_if(effects, declares_many_vms) : effects.end();
+  execute_all({effects.begin(), large});
+  if (exited_) return;
+  if (large != effects.end()) {
+    next_turn_ = [this, execute_all, rest = std::span<const Effect>(large, effects.end())] {
+      execute_all(rest);
+      end_turn();
+    };
+    return;
   }
   if (ports_.recorder == nullptr || controller_.state().vms.size() < kManyVms) return;
   if (!next_turn_ && ports_.recorder->is_segment_due()) end_turn();

@@ -87,7 +87,8 @@ struct DriverCallbacks {
   // A message was rejected. `reason` is the name of a WireFault, "fragment", "snapshot", "link" for
   // a frame of a satellite or a relay, or "own" for an invalid message that this daemon created.
   std::function<void(NodeId sender, std::string_view reason)> rejected;
-  std::function<void(const ClusterState&, const LocalView&)> state;  // after each run_pending()
+  // After each run_pending(), with Controller::standing().
+  std::function<void(const ClusterState&, const LocalView&)> state;
   std::function<void(const ClusterState&)> applied;                  // after each delivered message
   std::function<void(const ClusterState&)> stepped;                  // before the effects of a step
   // Runs the jobs in order on another thread, and then each one's result on the main loop, after

@@ -15,6 +15,7 @@
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
+#include "resource-agents/disks/xml_schedule.h"
 #include "resource-agents/libvirt/connection/worker_pool.h"
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 
@@ -50,6 +51,10 @@ Clock::time_point next_multiple(Duration interval) {
   return now - now.time_since_epoch() % interval + interval;
 }
 
+Instant sample_instant() {
+  return Instant(std::chrono::duration_cast<Duration>(Clock::now().time_since_epoch()));
+}
+
 FileLock file_lock_of(const std::string& path) {
   std::ifstream file("/proc/self/mountstats");
   const std::string mounts(std::istreambuf_iterator<char>(file), {});
@@ -80,6 +85,7 @@ struct WatchedVm {
   std::uint64_t run = 0;  // identifies the chain of samples; an older chain ends
   std::optional<unsigned> domain_id;
   Digest xml;  // of the domain, when `disks` were read from it
+  XmlSchedule xml_schedule;
   std::map<std::string, WatchedDisk> disks;
   std::set<std::string> unmatched_errors;  // aliases of disks that were not known yet
   bool sampling = false;                   // a sample is queued or running
@@ -136,6 +142,12 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     if (const auto watched = vms_.find(vm); watched != vms_.end()) sample_now(vm, watched->second);
   }
 
+  void on_domain_changed(VmId vm) {
+    const std::lock_guard lock(mutex_);
+    const auto watched = vms_.find(vm);
+    if (watched != vms_.end()) watched->second.xml_schedule.invalidate();
+  }
+
   void on_io_error(VmId vm, const std::string& alias) {
     const std::lock_guard lock(mutex_);
     const auto watched = vms_.find(vm);
@@ -146,6 +158,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       return post_changes(vm, watched->second);
     }
     watched->second.unmatched_errors.insert(alias);
+    watched->second.xml_schedule.invalidate();
   }
 
   // The disks are released in parallel, because each takes about two seconds.
@@ -206,6 +219,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
   void sample_now(VmId vm, WatchedVm& watched) {
     watched.run = ++last_run_;
     watched.checking_monitor = false;
+    watched.xml_schedule.invalidate();
     submit_sample(vm, watched);
   }
 
@@ -330,12 +344,21 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
   // Returns the current disks, or nullopt if libvirt fails or the watch has ended.
   std::optional<std::map<std::string, WatchedDisk>> refresh(Session& session, virDomainPtr domain,
                                                             VmId vm, std::uint64_t run) {
-    const libvirt::Text xml(
-        session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
-    if (!xml) return std::nullopt;
-    const Digest digest = digest_of(std::string_view(xml.get()));
     std::unique_lock lock(mutex_);
     WatchedVm* watched = find(vm, run);
+    if (watched == nullptr) return std::nullopt;
+    if (watched->domain_id != virDomainGetID(domain)) watched->xml_schedule.invalidate();
+    if (!watched->xml_schedule.take_due(sample_instant())) return watched->disks;
+    lock.unlock();
+    const libvirt::Text xml(
+        session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
+    if (!xml) {
+      on_domain_changed(vm);
+      return std::nullopt;
+    }
+    const Digest digest = digest_of(std::string_view(xml.get()));
+    lock.lock();
+    watched = find(vm, run);
     if (watched == nullptr) return std::nullopt;
     if (watched->xml == digest) return watched->disks;  // the XML includes the domain id
     lock.unlock();
@@ -370,7 +393,10 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     std::string queue_problem;
     for (const auto& [target, disk] : *current) {
       const auto writes = read_writes(session, domain.get(), target);
-      if (!writes) continue;
+      if (!writes) {
+        on_domain_changed(vm);  // the disk may have been detached
+        continue;
+      }
       const std::string& device = disk.live.virtio;
       const bool quiet =
           options_.detect_hung_io && !device.empty() && disk.io.needs_queues(*writes);
@@ -385,8 +411,8 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       if (watched == nullptr || !watched->disks.contains(target)) break;
       if (quiet) watched->disks.at(target).queue_problem = queue_problem;
       IoTracker& io = watched->disks.at(target).io;
-      const Instant now(std::chrono::duration_cast<Duration>(Clock::now().time_since_epoch()));
-      io.record_sample(now, *writes, quiet ? queues[device] : std::vector<VirtioQueue>());
+      io.record_sample(sample_instant(), *writes,
+                       quiet ? queues[device] : std::vector<VirtioQueue>());
       if (io.is_suspect()) interval = kSuspectInterval;
       post_changes(vm, *watched);
     }
@@ -468,6 +494,10 @@ void DiskWatcher::on_io_error(VmId vm, const std::string& alias) {
 
 void DiskWatcher::on_domain_started(VmId vm) {
   core_->on_domain_started(vm);
+}
+
+void DiskWatcher::on_domain_changed(VmId vm) {
+  core_->on_domain_changed(vm);
 }
 
 }  // namespace clusterd::disks

@@ -51,6 +51,8 @@ class DiskWatcher final : public Disks {
   void on_io_error(VmId vm, const std::string& alias);
   // Records that the VM has a new QEMU process. Has the same contract.
   void on_domain_started(VmId vm);
+  // Records that the XML of the running domain may have changed. Has the same contract.
+  void on_domain_changed(VmId vm);
 
  private:
   class Core;

@@ -87,11 +87,21 @@ void LoadHistory::add_host(Duration at, const Readings& readings) {
 
 void LoadHistory::add_domain(VmId vm, unsigned run, Duration at, const Readings& readings) {
   const std::lock_guard lock(mutex_);
-  if (domains_.size() >= kMaxDomains && !domains_.contains(vm)) {
-    domains_.erase(
-        std::ranges::min_element(domains_, {}, [](const auto& one) { return one.second.seen; }));
-  }
+  const bool needs_room = domains_.size() >= kMaxDomains && !domains_.contains(vm);
+  if (needs_room && !forget_absent_domain(at)) return;
   domains_[vm].add(at, readings, run);
+}
+
+// If present domains replaced each other, each sample would cause a search and no domain would
+// keep a graph.
+bool LoadHistory::forget_absent_domain(Duration at) {
+  if (at <= present_until_) return false;
+  const auto oldest =
+      std::ranges::min_element(domains_, {}, [](const auto& one) { return one.second.seen; });
+  present_until_ = oldest->second.seen + LoadSeries::kMaxInterval;
+  if (at <= present_until_) return false;
+  domains_.erase(oldest);
+  return true;
 }
 
 LoadCurves LoadHistory::read(const LoadQuery& query, Duration now) const {

@@ -48,7 +48,8 @@ class LoadSeries {
 
 class LoadHistory {
  public:
-  // A further domain replaces the one that has been absent for the longest time.
+  // A further domain replaces the one that has been absent for the longest time. It is not recorded
+  // while all have been seen within LoadSeries::kMaxInterval.
   static constexpr std::size_t kMaxDomains = 4096;
 
   // Also forgets the domains that have been absent for an hour.
@@ -67,9 +68,13 @@ class LoadHistory {
     Duration seen{0};
   };
 
+  // Requires the mutex. Returns false if no domain is absent.
+  [[nodiscard]] bool forget_absent_domain(Duration at);
+
   mutable std::mutex mutex_;
   Subject host_;
   std::map<VmId, Subject> domains_;
+  Duration present_until_{0};  // none of `domains_` counts as absent until then
 };
 
 }  // namespace clusterd::load_sampler

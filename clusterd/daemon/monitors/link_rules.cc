@@ -12,9 +12,8 @@ namespace {
 // Anything else for which the node would be fenced counts as one VM.
 std::uint32_t count_held_vms(const ClusterState& state, const NodeBoot& host) {
   std::size_t vms = state.nodes.at(host.node).facts.undeclared.size();
-  for (const auto& vm : state.vms.on(host.node)) {
-    if (vm.second.holders.contains(host)) ++vms;
-  }
+  const auto held = state.vms.holders();
+  if (held.contains(host)) vms += held.at(host);
   return static_cast<std::uint32_t>(std::max<std::size_t>(vms, holds_vms(state, host) ? 1 : 0));
 }
 
@@ -42,7 +41,7 @@ corosync::RingFacts ring_facts_of(const ClusterState& state, const NodeBoot& sel
   facts.weighs_vms = state.feature_level >= 4;
   facts.removal = seen.removal;
   facts.tolerance = kShortTolerance;
-  // A large node has thousands of VMs, so they are counted only when it can matter.
+  // The remaining facts matter only during a fault.
   if (!seen.knows_of_faults && facts.unreachable.empty() && !facts.late) return facts;
   facts.vms = count_held_vms(state, self);
   facts.has_only_copy = vm_storage().only_copy_on(state, self.node).has_value();

@@ -77,8 +77,8 @@ Status Session::ensure(Clock::time_point deadline) {
   auto pause = kFirstRetryPause;
   for (;;) {
     const bool is_alive = connection_ && virConnectIsAlive(connection_.get()) == 1;
-    const Digest software = installed_software();
-    if (std::exchange(software_, software) != software || !is_alive) {
+    // Most sessions never read the capabilities, and need no check of the software.
+    if (!is_alive || (!capabilities_xml_.empty() && software_ != installed_software())) {
       capabilities_.reset();
       capabilities_xml_.clear();
     }
@@ -98,6 +98,7 @@ Status Session::ensure(Clock::time_point deadline) {
 
 Result<std::string> Session::capabilities_xml() {
   if (capabilities_xml_.empty()) {
+    software_ = installed_software();
     const Text xml(
         call("virConnectGetCapabilities", [&] { return virConnectGetCapabilities(connection()); }));
     if (!xml) return last_error("cannot read the host's capabilities");

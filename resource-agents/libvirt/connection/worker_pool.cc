@@ -71,8 +71,9 @@ void WorkerPool::submit(Work work) {
   const std::lock_guard lock(state_->mutex);
   if (state_->stopping) return;
   state_->waiting[kind].push_back(item);
-  state_->deadlines.emplace(item->work.deadline, item);
-  state_->timer.notify_one();
+  // The timer sleeps until the first deadline, so a later one need not wake it.
+  const auto added = state_->deadlines.emplace(item->work.deadline, item);
+  if (added == state_->deadlines.begin()) state_->timer.notify_one();
   const bool enough_idle = state_->idle[kind] >= state_->waiting[kind].size();
   if (!enough_idle && state_->live[kind] < state_->options.threads[kind]) {
     try {
@@ -92,8 +93,8 @@ void WorkerPool::call_at(Clock::time_point due, std::function<void()> task) {
   const std::lock_guard lock(state_->mutex);
   if (state_->stopping) return;
   state_->timed.insert(item);
-  state_->deadlines.emplace(due, item);
-  state_->timer.notify_one();
+  const auto added = state_->deadlines.emplace(due, item);
+  if (added == state_->deadlines.begin()) state_->timer.notify_one();
 }
 
 std::size_t WorkerPool::stuck() const {
@@ -194,7 +195,7 @@ void WorkerPool::timer_loop(const std::shared_ptr<State>& state) {
     }
     const auto first = state->deadlines.begin();
     const auto due = first->first;
-    const ItemPtr item = first->second.lock();
+    ItemPtr item = first->second.lock();
     if (!item || item->ticket.claimed()) {
       state->deadlines.erase(first);
     } else if (due <= Clock::now()) {
@@ -202,6 +203,7 @@ void WorkerPool::timer_loop(const std::shared_ptr<State>& state) {
       state->timed.erase(item);
       expire(*state, lock, *item);
     } else {
+      item.reset();  // work that ends meanwhile must release what it has captured
       state->timer.wait_until(lock, due);
     }
   }
@@ -212,10 +214,12 @@ void WorkerPool::expire(State& state, std::unique_lock<std::mutex>& lock, Item& 
   if (item.begun) {
     item.stuck = true;
     ++state.stuck;
-  } else {
+  } else if (item.work.run) {  // a task of call_at() is in no queue
     auto& queue = state.waiting[static_cast<std::size_t>(item.work.kind)];
     const auto same = [&](const ItemPtr& other) { return other.get() == &item; };
-    queue.erase(std::remove_if(queue.begin(), queue.end(), same), queue.end());
+    if (const auto found = std::ranges::find_if(queue, same); found != queue.end()) {
+      queue.erase(found);
+    }
   }
   lock.unlock();
   if (item.work.expired) item.work.expired();

@@ -39,6 +39,7 @@ std::string cannot_cancel(VmId vm, const std::string& cause) {
 void LibvirtHypervisor::Core::connect() {
   if (!has_libvirt()) return watch_absence(Clock::now(), std::nullopt);
   status_files = std::make_unique<StatusFileWatcher>(kStatusDirectory, [this](VmId vm) {
+    if (options.domain_changed) options.domain_changed(vm);
     if (protection.contains(vm)) post_change(vm);
   });
   loop = std::make_unique<EventLoop>();

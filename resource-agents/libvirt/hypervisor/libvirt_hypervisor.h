@@ -48,8 +48,9 @@ struct LibvirtOptions {
   std::function<void(const std::string&)> log;
   std::function<void(const char* function)> called;  // before each libvirt call
   std::function<void(const char* function, double seconds, bool failed)> returned;
-  // These two may be empty. They are called on libvirt's event thread and must not block.
+  // These three may be empty. They are called on threads that receive events, and must not block.
   std::function<void(VmId vm)> domain_started;
+  std::function<void(VmId vm)> domain_changed;  // libvirt has rewritten the XML of a running domain
   std::function<void(VmId vm, const std::string& alias)> io_error;  // see EventHandlers
   std::uint64_t diagnostics_size = 256ULL << 20;                    // bytes; 0 disables diagnostics
   FirmwareOptions firmware;

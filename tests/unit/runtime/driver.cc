@@ -112,6 +112,29 @@ TEST_CASE("driver: a large change that takes long to send enters the log once") 
   CHECK(bench.control.replies.contains(ClientId(99)));
 }
 
+TEST_CASE("driver: a change of many VMs is decided in one turn and sent in another") {
+  DriverBench bench;
+  bench.initialize();
+  ApplyConfiguration many = change_with_vm(bench, 100);
+  VmDeclaration vm = many.upsert.vms.at("web1");
+  vm.policy.state = DesiredState::stopped;
+  for (std::uint32_t i = 2; i <= 1000; ++i) {
+    vm.domain.uuid = VmId{numbered_uuid(3, i)};
+    many.upsert.vms.insert_or_assign("vm" + std::to_string(i), vm);
+  }
+  bench.driver->post(ClientRequest{ClientId(99), many, "uid 0"});
+  bool sent_without_step = false;
+  for (int turn = 0; turn < 10; ++turn) {
+    const DriverCounters before = bench.driver->counters();
+    bench.driver->run_pending(bench.now);
+    const DriverCounters& after = bench.driver->counters();
+    if (after.sent > before.sent && after.steps == before.steps) sent_without_step = true;
+  }
+  CHECK(sent_without_step);
+  bench.settle();
+  CHECK(bench.state().config.vms.size() == 1000);
+}
+
 TEST_CASE("driver: the controller does not plan until the sockets are drained") {
   DriverBench bench;
   int polls = 0;

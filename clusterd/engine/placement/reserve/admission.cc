@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/reserve/blocking_cause.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/margin.h"
 #include "clusterd/engine/vm/devices/devices.h"
@@ -243,7 +244,8 @@ struct Shortage {
   std::set<std::string> labels;
 };
 
-std::optional<Shortage> find_shortage(const ClusterState& after, ClusterTime now) {
+std::optional<Shortage> find_shortage(const ClusterState& after, ClusterTime now,
+                                      const VmPlan* plan = nullptr) {
   const std::uint32_t wanted = after.config.cluster.reserve_host_failures;
   // With too few nodes, no rejection could keep the reserve. Configuration checks warn about that.
   const bool hosts = wanted != 0 && after.config.nodes.size() > wanted;
@@ -251,7 +253,10 @@ std::optional<Shortage> find_shortage(const ClusterState& after, ClusterTime now
   std::erase_if(labels,
                 [&](const auto& one) { return failure_domains(after.config, one).size() < 2; });
   if (!hosts && labels.empty()) return std::nullopt;
-  const Reserve reserve = reserve_of(after, now, effort(1'000'000));
+  ReserveProver prover(effort(1'000'000));
+  const Reserve reserve = plan == nullptr
+                              ? prover.prove(after, now)
+                              : prover.prove(after, now, direct_nodes(plan->placements));
   const bool lacks_hosts = hosts && !reserve.covers_hosts();
   std::erase_if(labels, [&](const auto& one) { return reserve.failing_domain(one) == nullptr; });
   if (!lacks_hosts && labels.empty()) return std::nullopt;
@@ -294,8 +299,9 @@ std::optional<std::string> find_reserve_change(const Configuration& before,
 }
 
 std::optional<AdmissionDenial> check_admission(const ClusterState& before,
-                                               const ClusterState& after, ClusterTime now) {
-  const auto shortage = find_shortage(after, now);
+                                               const ClusterState& after, ClusterTime now,
+                                               const VmPlan* plan) {
+  const auto shortage = find_shortage(after, now, plan);
   if (!shortage) return std::nullopt;
   if (auto unknown = unknown_capacity(after, now))
     return AdmissionDenial{std::move(*unknown), false};

@@ -13,6 +13,8 @@
 
 namespace clusterd {
 
+struct VmPlan;
+
 struct AdmissionDenial {
   Notice reason;
   bool rejects = false;  // false if it is only a warning
@@ -22,9 +24,11 @@ struct AdmissionDenial {
 // neither. The admission mode is taken from `after`. A reserve that cannot be proven within the
 // work limit counts as broken. If a node's capacity is still unknown, the result is only a warning.
 // The memory margin and the comparison of uplinks reject only a change that adds or enlarges a VM.
+// `plan` is the full result of plan_vms() for `after`, or null if the caller does not have it.
 [[nodiscard]] std::optional<AdmissionDenial> check_admission(const ClusterState& before,
                                                              const ClusterState& after,
-                                                             ClusterTime now);
+                                                             ClusterTime now,
+                                                             const VmPlan* plan = nullptr);
 
 // Returns the path of the changed declaration that can affect the reserve, such as "vms.web1", or
 // "cluster.reserve" if there are several. Returns nullopt if only irrelevant settings differ, such

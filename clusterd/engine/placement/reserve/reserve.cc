@@ -350,7 +350,11 @@ std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const Pac
 }
 
 Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
-  const std::map<VmId, NodeId> planned = direct_nodes(plan_vms(state, now).placements);
+  return prove(state, now, direct_nodes(plan_vms(state, now).placements));
+}
+
+Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now,
+                             const std::map<VmId, NodeId>& planned) {
   if (!rules_ || epoch_ != state.position.epoch || version_ != state.config.version) {
     rules_.emplace(state.config);
   }

@@ -92,6 +92,9 @@ class ReserveProver {
   explicit ReserveProver(const ReserveEffort& effort = {}) : effort_(effort) {}
 
   [[nodiscard]] Reserve prove(const ClusterState& state, ClusterTime now);
+  // The same for a caller that has the direct_nodes() of the placements of plan_vms() already.
+  [[nodiscard]] Reserve prove(const ClusterState& state, ClusterTime now,
+                              const std::map<VmId, NodeId>& planned);
 
  private:
   using Index = PackingModel::Index;

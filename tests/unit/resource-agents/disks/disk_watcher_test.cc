@@ -4,6 +4,7 @@
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
+#include "resource-agents/disks/xml_schedule.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -45,6 +46,16 @@ TEST_CASE("disk watcher: a disk fails until a write succeeds without a further e
   CHECK(io.status() == DiskIo::failing);
   io.record_sample({}, 7, {});
   CHECK(io.status() == DiskIo::ok);
+}
+
+TEST_CASE("disk watcher: the XML is read after a change, and otherwise once a minute") {
+  XmlSchedule schedule;
+  CHECK(schedule.take_due(Instant{0s}));
+  CHECK_FALSE(schedule.take_due(Instant{10s}));
+  schedule.invalidate();
+  CHECK(schedule.take_due(Instant{20s}));
+  CHECK_FALSE(schedule.take_due(Instant{70s}));
+  CHECK(schedule.take_due(Instant{80s}));
 }
 
 TEST_CASE("disk watcher: the innermost mount determines the lock of a file") {

@@ -217,4 +217,15 @@ TEST_CASE("workers: a timed task runs when it is due, without a worker thread") 
   CHECK(bench.pool.threads() == 0);
 }
 
+TEST_CASE("workers: the timer wakes for a deadline before the one that it sleeps for") {
+  Bench bench;
+  bench.pool.call_at(Clock::now() + 1h, [] {});
+  for (int round = 0; round < 3; ++round) {
+    const auto called = std::make_shared<std::promise<void>>();
+    auto ended = called->get_future();
+    bench.pool.call_at(Clock::now() + 5ms, [called] { called->set_value(); });
+    REQUIRE(soon(ended));
+  }
+}
+
 }  // namespace worker_pool_test

@@ -124,7 +124,10 @@ TEST_CASE("load history: a domain that has left is kept for an hour, or until ro
       load.history.add_domain(vm_id(n + 2), 1, second(60), {});
     }
     CHECK(load.history.domains() == LoadHistory::kMaxDomains);
-    CHECK(load.last(2, 60) == Curve(2));
+    CHECK(load.last(kGraphSteps, 60) != Curve(kGraphSteps));  // it may still be present
+    load.history.add_domain(vm_id(LoadHistory::kMaxDomains + 1), 1, second(120), {});
+    CHECK(load.history.domains() == LoadHistory::kMaxDomains);
+    CHECK(load.last(kGraphSteps, 120) == Curve(kGraphSteps));
   }
 }
 
