@@ -63,22 +63,22 @@ CLUSTERD_NOTICE(backup_repository_busy, (repository),
 
 // History events and replies. `subject` is a VM or, for a prune and a check, a repository.
 CLUSTERD_NOTICE(backup_job_queued, (job, kind, subject),
-                "Job {job} ({kind} of {subject}) is queued");
-CLUSTERD_NOTICE(backup_job_cancelling, (kind, subject), "Cancelling the {kind} of {subject}");
+                "Job {job} ({kind:task} of {subject}) is queued");
+CLUSTERD_NOTICE(backup_job_cancelling, (kind, subject), "Cancelling the {kind:task} of {subject}");
 CLUSTERD_NOTICE(backup_job_waiting, (job, reason), "Job {job} is waiting{reason:?: %}");
 CLUSTERD_NOTICE(backup_job_progress, (job, kind, subject, done, total),
-                "Job {job} ({kind} of {subject}): {done} of {total}");
+                "Job {job} ({kind:task} of {subject}): {done} of {total}");
 CLUSTERD_NOTICE(backup_checks_not_run, (vm, checks),
                 "The restore test of {vm} is incomplete. These checks were not run: {checks}");
 CLUSTERD_NOTICE(backup_data_tested, (vm, read, total),
                 "The restore test of {vm} has read {read} of {total}, and found that data intact. "
                 "It has booted no copy, because no health check of the guest can run in one");
 CLUSTERD_NOTICE(backup_job_done, (kind, subject, node),
-                "The {kind} of {subject} on {node} has succeeded");
+                "The {kind:task} of {subject} on {node} has succeeded");
 CLUSTERD_NOTICE(backup_job_failed, (kind, subject, error, detail),
-                "The {kind} of {subject} has failed ({error}){detail:?: %}");
+                "The {kind:task} of {subject} has failed ({error}){detail:?: %}");
 CLUSTERD_NOTICE(backup_job_abandoned, (kind, subject, reason),
-                "The {kind} of {subject} was {reason}");
+                "The {kind:task} of {subject} was {reason}");
 CLUSTERD_NOTICE(backup_point_stored, (vm, point, repository, read, added),
                 "{vm} has the new restore point {point} in {repository}: {read} read, {added} "
                 "added");

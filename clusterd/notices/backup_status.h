@@ -11,15 +11,17 @@ CLUSTERD_NOTICE(backup_never_succeeded, (vm, age, cause),
 CLUSTERD_NOTICE(backup_overdue, (vm, age, every, cause),
                 "The newest backup of {vm} is {age} old, but one is due every {every}{cause:?. %}");
 CLUSTERD_NOTICE(backup_job_overdue, (kind, vm, repository, age, cause),
-                "No {kind}{vm:? of %} in {repository} has succeeded in {age}{cause:?. %}");
-CLUSTERD_NOTICE(backup_failing, (kind, vm, repository, cause, detail, failures, advice),
-                "The {kind}{vm:? of %} in {repository} has failed{failures:? % times in a row} "
-                "({cause}){detail:?: %}{advice:?. %}");
-CLUSTERD_NOTICE(alarm_backup_incomplete, (kind, vm, repository, cause, disks),
-                "The newest {kind} of {vm} in {repository} is {cause}: the guest lacked declared "
-                "disks ({disks}). If `clusterctl vm diff {vm}` shows them as pending, restart the "
-                "VM. Otherwise attach them again, or remove them from the declaration. At a "
-                "recovery site, `clusterctl apply --force {vm}` accepts their loss");
+                "No {kind:task}{vm:? of %} in {repository} has succeeded in {age}{cause:?. %}");
+CLUSTERD_NOTICE(
+    backup_failing, (kind, vm, repository, cause, detail, failures, advice),
+    "The {kind:task}{vm:? of %} in {repository} has failed{failures:? % times in a row} "
+    "({cause}){detail:?: %}{advice:?. %}");
+CLUSTERD_NOTICE(
+    alarm_backup_incomplete, (kind, vm, repository, cause, disks),
+    "The newest {kind:task} of {vm} in {repository} is {cause}: the guest lacked declared "
+    "disks ({disks}). If `clusterctl vm diff {vm}` shows them as pending, restart the "
+    "VM. Otherwise attach them again, or remove them from the declaration. At a "
+    "recovery site, `clusterctl apply --force {vm}` accepts their loss");
 CLUSTERD_NOTICE(alarm_repository_damaged, (repository), "The repository {repository} is damaged");
 CLUSTERD_NOTICE(alarm_point_damaged, (vm, repository),
                 "A restore test could not read the data of {vm} in {repository}. Later restore "

@@ -71,4 +71,24 @@ CLUSTERD_NOTICE(migration_abort_outpaced_unthrottled, (),
 CLUSTERD_NOTICE(migration_abandoned, (problem),
                 "only a new `vm migrate` or `node drain` repeats its migration: {problem}");
 
+// The progress and the results of a migration's task, apart from those of a live migration.
+CLUSTERD_NOTICE(migration_waits, (vm, cause), "{vm} is waiting for its migration{cause:?: %}");
+CLUSTERD_NOTICE(migration_restarting, (vm),
+                "{vm} moves by a restart, which is not complete yet. See `clusterctl explain vm "
+                "{vm}`");
+CLUSTERD_NOTICE(migration_restart_begun, (vm),
+                "The migration of {vm} cannot be cancelled, because its restart has begun");
+CLUSTERD_NOTICE(migration_restarted, (vm, node), "{vm} was moved to {node} by a restart");
+CLUSTERD_NOTICE(migration_returned, (vm, node),
+                "{vm} was stopped for its migration, but has started on {node} again. See "
+                "`clusterctl history --vm {vm}`");
+CLUSTERD_NOTICE(migration_missed_target, (vm, node, target),
+                "{vm} was stopped for its migration, but has started on {node} instead of "
+                "{target}. See `clusterctl history --vm {vm}`");
+CLUSTERD_NOTICE(migration_diverted, (vm, node, target),
+                "{vm} migrates to {node}, because it must leave its node and {target} cannot take "
+                "it");
+CLUSTERD_NOTICE(migration_guest_ended, (vm),
+                "{vm} was not migrated, because its guest has crashed or its host was lost");
+
 }  // namespace clusterd::notice

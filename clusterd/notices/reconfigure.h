@@ -50,7 +50,7 @@ CLUSTERD_NOTICE(live_not_observed, (),
 
 CLUSTERD_NOTICE(live_vm_not_steady, (),
                 "the VM is paused, unmanaged or busy, or its node is not available");
-CLUSTERD_NOTICE(live_waits_for_task, (task, kind), "the {kind} task {task} must end first");
+CLUSTERD_NOTICE(live_waits_for_task, (task, kind), "task {task} ({kind:task}) must end first");
 CLUSTERD_NOTICE(live_waits_for_device, (device),
                 "{device} may replace it, and cannot be attached now");
 CLUSTERD_NOTICE(live_waits_for_agent, (),

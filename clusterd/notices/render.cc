@@ -9,6 +9,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/notices/task_title.h"
 
 namespace clusterd {
 namespace {
@@ -62,10 +63,11 @@ std::string join(const std::vector<std::string>& texts, std::string_view separat
   return fmt::format("{}", fmt::join(texts, separator));
 }
 
-// Implements the format specifications that render.h describes.
+// Implements the format specifications that render.h and task_title.h describe.
 std::string format_argument(const Argument& argument, std::string_view spec) {
   if (spec.starts_with('*')) return join(argument.texts, spec.substr(1));
   const std::string value = join(argument.texts);
+  if (spec == "task") return task_title(value);
   const std::size_t bar = spec.find('|');
   if (spec.starts_with('?')) {
     spec = value.empty() ? std::string_view() : spec.substr(1);

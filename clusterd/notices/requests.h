@@ -84,7 +84,7 @@ CLUSTERD_NOTICE(reply_domain_on_node, (vm, node), "{vm}{node:? on %}");
 CLUSTERD_NOTICE(progress_drain, (node, vms), "Draining {node}; remaining VMs: {vms}");
 CLUSTERD_NOTICE(progress_drain_failing, (progress, cause), "{progress}. {cause}");
 CLUSTERD_NOTICE(progress_drain_work, (node, work), "Draining {node}; waiting for {work}");
-CLUSTERD_NOTICE(drain_work_task, (task, kind, subject), "task {task} ({kind} of {subject})");
+CLUSTERD_NOTICE(drain_work_task, (task, kind, subject), "task {task} ({kind:task} of {subject})");
 CLUSTERD_NOTICE(remains_test_copies, (plan),
                 "the test copies of plan {plan}: run `clusterctl site end-test {plan}`");
 CLUSTERD_NOTICE(reply_drain_done, (node), "{node} is drained: no VMs remain");

@@ -55,12 +55,11 @@ CLUSTERD_NOTICE(proxy_user_without_role, (user),
                 "No group of {user} has a role. Ask an administrator to check web_proxy_groups in "
                 "clusterd.yaml");
 CLUSTERD_NOTICE(api_node_not_confirmed, (),
-                "The confirmation (`confirm`) must be the name of the node that is powered off");
-CLUSTERD_NOTICE(
-    api_site_not_confirmed, (),
-    "The confirmation (`confirm`) must be the name of the site whose hosts are all off");
+                "The confirmation must be the name of the node that is powered off");
+CLUSTERD_NOTICE(api_site_not_confirmed, (),
+                "The confirmation must be the name of the site whose hosts are all off");
 CLUSTERD_NOTICE(api_vm_not_confirmed, (),
-                "The confirmation (`confirm`) must be the name of the VM whose disks are replaced");
+                "The confirmation must be the name of the VM whose disks are replaced");
 CLUSTERD_NOTICE(api_restore_disk_retargeted, (vm, point, target, now),
                 "The disk that was {target} at the point is now attached as {now}. Use `clusterctl "
                 "backup restore {vm} {point} --overwrite`, which shows such changes before it asks "
@@ -71,8 +70,8 @@ CLUSTERD_NOTICE(api_vm_declared_elsewhere, (vm, plan),
 CLUSTERD_NOTICE(api_result_unknown, (),
                 "The cluster has not confirmed the action in time. It may still take effect, so "
                 "check the status before you repeat it");
-CLUSTERD_NOTICE(api_migration_without_task, (vm),
-                "No live migration of {vm} has begun yet. The VM's status shows its progress");
+CLUSTERD_NOTICE(api_already_drained, (node, vms),
+                "{node} was already in maintenance mode, and has {vms:% VM|% VMs}");
 CLUSTERD_NOTICE(page_nothing_to_confirm, (), "This action or its object does not exist");
 
 }  // namespace clusterd::notice

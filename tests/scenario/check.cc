@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/engine/cluster/membership/apply_satellites.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/model/api/names.h"
@@ -112,6 +113,7 @@ std::string Player::check(Words condition) const {
   if (first == "source") return check_source(condition);
   if (first == "disks" || first == "image") return check_disks(condition);
   if (first == "reply") return check_reply(condition);
+  if (first == "tasks") return check_task_count(condition);
   if (first == "events") return check_events(condition);
   if (first == "alarm") return check_notices(Pattern(condition, 1), status().alarms);
   if (first.starts_with("vm")) return check_vm(condition);
@@ -129,6 +131,37 @@ std::string Player::check_reply(const Words& condition) const {
   const Pattern pattern(condition, 2);
   if (!is_named(reply_.code)) return "it was " + sim::describe_reply(reply_);
   return condition.size() == 2 ? "" : check_notices(pattern, reply_.notices);
+}
+
+// tasks 1 migration vm1 queued PATTERN: counts the tasks with this state or result.
+std::string Player::check_task_count(const Words& condition) const {
+  const std::uint64_t wanted = number(word(condition, 1));
+  const auto kind = value_of<TaskKind>(word(condition, 2));
+  const std::string& named = word(condition, 4);
+  const auto is_named = [&](auto value) { return yaml_value(value) == named; };
+  if (named != "any" && std::ranges::none_of(all_values<TaskActivity>(), is_named) &&
+      std::ranges::none_of(all_values<TaskOutcome>(), is_named)) {
+    throw Failure("unknown state '{}'", named);
+  }
+  const Pattern pattern(condition, 5);
+  const ClusterState* state = newest();
+  if (state == nullptr) return "no daemon responds";
+  std::uint64_t found = 0;
+  std::string all;
+  const auto tally = [&](const Task& task) {
+    if (task.kind != kind || task.subject != word(condition, 3)) return;
+    const std::string actual = task.ended ? std::string(yaml_value(task.result->outcome))
+                                          : std::string(yaml_value(task.status->activity));
+    std::vector<Notice> notices;
+    if (task.ended) notices = task.result->notices;
+    if (!task.ended) notices.push_back(task_progress(*state, task.id, state->time));
+    const bool matches = condition.size() == 5 || check_notices(pattern, notices).empty();
+    if (matches && (named == "any" || named == actual)) ++found;
+    all += "\n  " + actual + ":" + list_notices(notices);
+  };
+  for (const Task& task : state->tasks.ended) tally(task);
+  for (const auto& [id, task] : state->tasks.open) tally(task);
+  return found == wanted ? "" : fmt::format("{} of these match:{}", found, all);
 }
 
 // events 2 PATTERN: counts the history events since `bootstrap` or the last `mark`.

@@ -495,6 +495,16 @@ void Player::add_migration_faults() {
                          : either(course, "stalls", "diverges") ? stalls
                                                                 : diverges);
   };
+  // cancel-migration n2 vm1: `clusterctl task cancel` for the VM's open migration.
+  commands_["cancel-migration"] = [this](const Words& w) {
+    const NodeId at = node(word(w, 1)).id();
+    std::optional<TaskId> open;
+    for (const auto& [id, task] : node(word(w, 1)).state().tasks.open) {
+      if (task.kind == TaskKind::migration && task.subject == word(w, 2)) open = id;
+    }
+    if (!open) throw Failure("{} has no open migration", word(w, 2));
+    reply_ = cluster().request(at, CancelTask{*open, true});
+  };
   commands_["migration-exit"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_exit_time(span(word(w, 2)));
   };
@@ -679,7 +689,7 @@ void Player::ctl(const Words& words) {
     const bool group = subject.starts_with(kGroup);
     send(VmCommand{group ? subject.substr(kGroup.size()) : subject,
                    force && what == "stop" ? VmCommandKind::force_stop : vm_kind->second, true,
-                   named ? words[4] : "", group, words.back() == "--task"});
+                   named ? words[4] : "", group, std::ranges::count(words, "--task") != 0});
   } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
     NodeCommand command{subject, kind->second, force, true, until_boot};
     command.for_shutdown = words.size() > 4 && words[4] == "--for-shutdown";

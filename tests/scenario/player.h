@@ -111,6 +111,7 @@ class Player {
   [[nodiscard]] std::string check_firmware(const Words& condition) const;
   [[nodiscard]] std::string check_source(const Words& condition) const;
   [[nodiscard]] std::string check_disks(const Words& condition) const;
+  [[nodiscard]] std::string check_task_count(const Words& condition) const;
   [[nodiscard]] std::string check_events(const Words& condition) const;
   [[nodiscard]] std::string check_count(const Words& condition) const;
   [[nodiscard]] std::string check_reserve() const;

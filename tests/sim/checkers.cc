@@ -79,6 +79,9 @@ void Checkers::check_alone(const SimHost& host, VmId vm, const char* when, const
 
 void Checkers::on_active(const SimHost& host, VmId vm) {
   ++activity_.appeared;
+  for (auto& [task, hosts] : migration_hosts_) {
+    if (task.first == vm) hosts.insert(host.id);
+  }
   check_alone(host, vm, "becomes active", "S1");
   check_disk_whole(host, vm);
 }
@@ -483,6 +486,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   }
   check_watchdogs(node, state);
   check_evacuation_targets(state);
+  follow_migration_tasks(state);
   if (at.index.value % kDigestEvery != 0) return;
   if (!state.vms.is_consistent()) fail("S5", where() + " has wrong summaries of its VMs");
   const Digest digest = state_digest(state);

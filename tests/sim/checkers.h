@@ -205,6 +205,10 @@ class Checkers final : public WorldObserver, public DispatchObserver {
     SimTime counts_since{0};
     std::size_t entries = 0;  // entries applied since counts_since
   };
+  // V7: the result of a migration's task agrees with where the guest has run. Defined in tasks.cc.
+  void follow_migration_tasks(const ClusterState& state);
+  void check_migration_result(const ClusterState& state, const Task& task,
+                              const std::set<NodeId>& hosts);
   void check_flood(NodeId node, Run& run, const ClusterState& state);
   void check_watchdogs(NodeId node, const ClusterState& state);
 
@@ -225,6 +229,9 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
   std::multiset<std::pair<VmId, NodeId>> evacuations_;
   std::set<Cause> causes_;  // of the live migrations
+  // The hosts on which the VM has really been active since its migration's task was opened.
+  std::map<std::pair<VmId, TaskId>, std::set<NodeId>> migration_hosts_;
+  std::set<std::pair<VmId, TaskId>> ended_migrations_;  // a replica that lags has them still open
   std::map<NodeId, Run> runs_;
   std::map<Digest, Digest> state_of_chain_;
   // Maps (epoch, index, sum of the members' ids and incarnations) to the chain digest.

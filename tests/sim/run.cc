@@ -12,6 +12,7 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/recovery_bound.h"
 #include "tests/sim/satellite_workload.h"
+#include "tests/sim/tasks.h"
 #include "tests/sim/workload_table.h"
 
 namespace clusterd::sim {
@@ -229,6 +230,7 @@ class RandomRun {
       if (const std::string subject = sites_[i].cluster.unanswered(); !subject.empty()) {
         checkers.fail("L2", subject + " never received a reply");
       }
+      check_idle_tasks(sites_[i].cluster);
     }
   }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/admin/tasks/vm_command_tasks.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/engine/vm/fault_tolerance/pairs.h"
 #include "clusterd/model/api/names.h"
 
@@ -28,7 +29,7 @@ void check_tasks(SimCluster& cluster) {
     }
     if (vm.live.task) require({vm.live.task->id}, "a reconfiguration");
     if (vm.operation && vm.operation->migration && !is_takeover(vm)) {
-      require({vm.operation->id}, "a migration");
+      require(migration_task(state, id, vm.operation->id), "a migration");
     }
     if (const Secondary* secondary = secondary_of(vm);
         secondary != nullptr && secondary->phase < SecondaryPhase::synchronized) {
@@ -51,6 +52,55 @@ void check_tasks(SimCluster& cluster) {
     if (task.kind == TaskKind::move_disk && task.status->phase == "slot" && has_timed_move)
       continue;
     cluster.checkers().fail("V7", "the task " + id.str() + " has no deadline");
+  }
+}
+
+void check_idle_tasks(SimCluster& cluster) {
+  const SimNode* best = cluster.authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  for (const auto& [id, task] : state.tasks.open) {
+    if (task.kind != TaskKind::stop && !awaits_move(task)) continue;
+    const bool runs = !cluster.env().world.active_on(*task.vm).empty();
+    // A move may lack a target, before or after the stop of its VM.
+    const bool has_work = task.kind == TaskKind::stop ? runs
+                          : awaits_moved_start(task)
+                              ? !runs
+                              : state.vms.at(*task.vm).migration.requested.has_value();
+    if (!has_work) cluster.checkers().fail("V7", "the task " + id.str() + " outlives its work");
+  }
+}
+
+void Checkers::follow_migration_tasks(const ClusterState& state) {
+  for (const auto& [id, task] : state.tasks.open) {
+    if (task.kind != TaskKind::migration || ended_migrations_.contains({*task.vm, id})) continue;
+    const auto [entry, is_new] = migration_hosts_.try_emplace({*task.vm, id});
+    if (!is_new) continue;
+    for (const NodeId node : env_.world.active_on(*task.vm)) entry->second.insert(node);
+  }
+  std::erase_if(migration_hosts_, [&](const auto& one) {
+    const Task* task = find_task(state, one.first.second);
+    if (task == nullptr || !task->ended || task->kind != TaskKind::migration ||
+        task->vm != one.first.first) {
+      return false;
+    }
+    check_migration_result(state, *task, one.second);
+    ended_migrations_.insert(one.first);
+    return true;
+  });
+}
+
+void Checkers::check_migration_result(const ClusterState& state, const Task& task,
+                                      const std::set<NodeId>& hosts) {
+  const std::string subject = "the migration " + task.id.str() + " of " + task.subject;
+  if (task.result->outcome == TaskOutcome::succeeded) {
+    if (task.status && task.status->node && hosts.contains(*task.status->node)) return;
+    return fail("V7", subject + " has succeeded, but the guest has not run on its target");
+  }
+  for (const auto& [sequence, event] : state.history) {
+    if (event.kind != EventKind::migration_completed || event.vm != task.vm) continue;
+    if (event.at <= task.since || event.at > *task.ended) continue;
+    return fail("V7", subject + " has not succeeded, although the guest was migrated");
   }
 }
 

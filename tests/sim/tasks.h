@@ -10,6 +10,10 @@ namespace clusterd::sim {
 // Requires that all long work in the newest state has an open task with a deadline.
 void check_tasks(SimCluster& cluster);
 
+// Requires that no stop and no requested migration has an open task without work. Precondition: the
+// cluster has been settled and idle for a while.
+void check_idle_tasks(SimCluster& cluster);
+
 // Returns the table of conflicts as Markdown, as docs/design/disks.md contains it.
 [[nodiscard]] std::string conflict_table();
 

@@ -140,7 +140,18 @@ void Workload::migrate_vm(Prng& prng) {
   VmCommand command{name_of(vm_id(vm)), VmCommandKind::migrate, prng.chance(500), {}};
   if (prng.chance(500)) command.to = name_of(any_node(prng));
   if (prng.chance(150)) command.kind = VmCommandKind::migrate_cancel;
+  command.as_task = !command.wait && command.kind == VmCommandKind::migrate;  // as over HTTP
   send_to_any_node(prng, command);
+  if (!command.as_task || !prng.chance(400)) return;
+  // A second command joins the move, or overtakes it, in any of its phases.
+  static constexpr VmCommandKind kKinds[] = {VmCommandKind::migrate, VmCommandKind::migrate,
+                                             VmCommandKind::restart, VmCommandKind::force_stop};
+  command.kind = kKinds[prng.below(std::size(kKinds))];
+  if (command.kind != VmCommandKind::migrate) command.to.clear();
+  const NodeId via = any_node(prng);
+  const SimTime delay = std::chrono::milliseconds(prng.chance(300) ? 0 : prng.below(4000));
+  cluster_.env().queue.after(delay,
+                             [&cluster = cluster_, via, command] { cluster.send(via, command); });
 }
 
 void Workload::cancel_task(Prng& prng) {

@@ -189,6 +189,7 @@ std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& bo
   const bool until_boot = body.until_boot || body.for_shutdown;
   if (node.maintenance) {
     body.for_shutdown ? announce_shutdown(state, body.host) : begin_migrations_again(state, id);
+    if (!body.for_shutdown) reopen_drain_task(state, id);
     // A repeated drain can extend the first one beyond the reboot, but never shortens it. The
     // shutdown of a host drains it `until_boot`, even if an operator has already drained it.
     if (until_boot || !node.drained_boot) return std::nullopt;

@@ -8,6 +8,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
@@ -102,12 +103,26 @@ std::optional<Notice> cancel_migration(ClusterState& state, VmId id, VmState& vm
   return std::nullopt;
 }
 
+// The move has passed admission control already, and stays as it is.
+std::optional<Notice> join_migration(ApplyContext& entry, const VmCommandEntry& body) {
+  ClusterState& state = entry.state;
+  if (auto rejection = check_command_task(state, body)) return rejection;
+  entry.task = follow_move(state, body.vm, body.to);
+  record(state, EventKind::command, std::nullopt, body.vm,
+         notice::command_vm("migrate", state.vms.at(body.vm).name));
+  demand_durable(state);
+  return std::nullopt;
+}
+
 // This only records the request. The MigrateVm entry that follows checks the hard constraints on
 // the target before anything is migrated (S4).
 std::optional<Notice> request_migration(ApplyContext& entry, const VmCommandEntry& body) {
   ClusterState& state = entry.state;
-  if (auto rejection = check_migrate_command(state, body)) return rejection;
   const VmState& vm = state.vms.at(body.vm);
+  const bool has_task = body.as_task && state.feature_level >= kMigrationTaskLevel;
+  if (has_task && is_moving_to(state, vm, body.to)) return join_migration(entry, body);
+  if (auto rejection = check_migrate_command(state, body)) return rejection;
+  if (auto rejection = has_task ? check_command_task(state, body) : std::nullopt) return rejection;
   if (body.decision && body.decision->generation != vm.generation) return notice::proposal_stale();
   if (auto rejection = check_decision(state, body.decision)) return rejection;
   const NodeBoot source = *active_on(vm);
@@ -127,6 +142,7 @@ std::optional<Notice> request_migration(ApplyContext& entry, const VmCommandEntr
                                       .home = member.migration.home,
                                       .cooldown_until = cooldown_end(state)};
   }
+  if (has_task) entry.task = follow_move(state, body.vm, body.to);
   count_admission(state, body.command);
   entry.note = body.decision->warning;
   record(state, EventKind::command, source.node, body.vm,

@@ -12,6 +12,7 @@
 #include "clusterd/engine/data/sites/site_commands.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/reserve/admission.h"
+#include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -55,14 +56,15 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     project_instant_restores(after);
     vm_storage().assume_healthy(after);
     after.settle();
+    const VmPlan plan = plan_vms(after, now);
     // The reserve ignores a VM that waits for room, although that VM will use capacity.
-    const auto with_room = after_making_room(after, now);
+    const auto with_room = after_making_room(after, now, &plan);
     const bool projects = !before.vms.in(VmSet::restoring).empty() || !before.mirrors.empty();
-    if (!projects && !with_room) return check_admission(before, after, now);
+    if (!projects && !with_room) return check_admission(before, after, now, &plan);
     ClusterState admitted = before;
     project_instant_restores(admitted);
     vm_storage().assume_healthy(admitted);
-    if (!with_room) return check_admission(admitted, after, now);
+    if (!with_room) return check_admission(admitted, after, now, &plan);
     admitted.settle();
     const auto admitted_with_room = after_making_room(admitted, now);
     return check_admission(admitted_with_room ? *admitted_with_room : admitted, *with_room, now);

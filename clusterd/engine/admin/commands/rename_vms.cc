@@ -1,5 +1,6 @@
 #include "clusterd/engine/admin/commands/rename_vms.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "clusterd/base/text.h"
@@ -110,6 +111,11 @@ std::vector<Finding> check_vm_names(const ClusterState& state, const VmRenames& 
     if (!blocker) blocker = undeclared_namesake(state, to);
     if (blocker) findings.push_back({"vms." + to, std::move(*blocker)});
   }
+  const auto has_its_name = [&](const auto& vm) {
+    const auto stored = state.config.vms.find(vm.first);
+    return stored != state.config.vms.end() && stored->second.domain.uuid == vm.second.domain.uuid;
+  };
+  if (std::ranges::all_of(declared, has_its_name)) return findings;
   // Both domains would need the same name, and the same file for their UEFI variables.
   for (const auto& [id, vm] : state.vms) {
     const bool may_run = !vm.holders.empty() || vm.stale_target || vm.hold;

@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
@@ -263,6 +264,14 @@ std::vector<EndTask> plan_command_results(const ClusterState& state, ClusterTime
   std::vector<EndTask> ends;
   std::optional<VmPlan> plan;
   for (const auto& [id, task] : state.tasks.open) {
+    // `apply` ends a move by restart once the VM runs. Only a plan shows that it cannot start.
+    if (awaits_moved_start(task) && !start_blocker(state)) {
+      LogIndex unplanned;
+      auto failure = start_reply(state, *task.vm, now, unplanned, plan);
+      if (failure && failure->code != ReplyCode::done) {
+        ends.push_back({id, task_result_of(std::move(*failure))});
+      }
+    }
     const auto command = followed_command(task.kind);
     if (!command || !task.vm || view_blocker(state)) continue;
     LogIndex unchecked;

@@ -64,7 +64,7 @@ using WaitOutcome = std::variant<StillWaiting, ControlReply>;
                                         ClusterTime now, LogIndex& checked);
 
 // Returns an entry for each task of a start, stop or restart that has the result which `--wait`
-// would report. May run the scheduler.
+// would report, and for each move by restart whose start has failed. May run the scheduler.
 [[nodiscard]] std::vector<EndTask> plan_command_results(const ClusterState& state, ClusterTime now);
 
 }  // namespace clusterd

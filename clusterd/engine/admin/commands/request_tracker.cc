@@ -24,6 +24,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/migration/copy_progress.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/requests.h"
@@ -338,11 +339,13 @@ void RequestTracker::request_vms(StepContext& context, const ClientRequest& even
   if (!request.to.empty() && !to) {
     return reject_request(context, event.client, unknown_node_notice(state, request.to));
   }
+  const bool has_task =
+      request.kind != VmCommandKind::migrate || state.feature_level >= kMigrationTaskLevel;
   for (const VmId& vm : vms) {
     WaitCondition condition;
     if (request.wait) condition = WaitForVm{vm, request.kind, to};
     VmCommandEntry entry{vm, request.kind, 0, to};
-    entry.as_task = request.as_task && !request.group;
+    entry.as_task = request.as_task && !request.group && has_task;
     if (entry.as_task) condition = follow_task(request.wait);
     Command* command = enqueue(context, event, std::move(entry), condition);
     if (command == nullptr) return;

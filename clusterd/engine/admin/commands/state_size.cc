@@ -297,9 +297,8 @@ std::size_t level_4_allowance(const Configuration& config, const DeclaredSize& d
   return size + (config.vms.size() + kQueuedJobLimit + kEndedTaskLimit) * kBackupAllowance;
 }
 
-// `retained` is retained_size() or retained_bound().
-std::size_t budget_with(const ClusterState& state, const Configuration& config,
-                        decltype(retained_size)& retained) {
+// The part of the budget that reads the state of no VM.
+std::size_t declared_budget(const ClusterState& state, const Configuration& config) {
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
                      kRecordedXmlLimit + kFormerDisksLimit + kFormerStorageLimit + kRestoresLimit +
@@ -311,7 +310,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   size += volume_allowance(config, nodes) + Acknowledgement::kMaxCount * kAcknowledgementAllowance;
   size += drill_allowance(config, nodes);
   size += kDiskSnapshotsLimit + kSnapshotJobLimit * (kOutcomeAllowance + kTaskAllowance);
-  size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
+  size += backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;
   for (const auto& [name, plan] : config.recovery_plans) {
@@ -337,7 +336,25 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   const std::size_t per_vm = vm_allowance(nodes) + (nodes - conclusions) * sizeof(NodeId);
   size += declared.bytes + conclusions * declared.per_node + config.vms.size() * per_vm;
   if (state.feature_level >= 4) size += level_4_allowance(config, declared, nodes);
-  return size + retained(state, config, nodes);
+  return size;
+}
+
+// `retained` is retained_size() or retained_bound().
+std::size_t budget_with(const ClusterState& state, const Configuration& config,
+                        decltype(retained_size)& retained) {
+  const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
+  return declared_budget(state, config) + firmware_budget(state, config) +
+         retained(state, config, nodes);
+}
+
+// Returns true if `next` needs no larger budget than the stored configuration, and false if only
+// the states of all VMs can show that. Their part depends only on the domains and the nodes.
+bool is_known_not_to_grow(const ClusterState& state, const Configuration& next) {
+  bool same = state.config.nodes.size() == next.nodes.size();
+  for_each_difference(state.config.vms, next.vms, [&](const std::string&, auto* old, auto* now) {
+    same = same && old != nullptr && now != nullptr && old->domain == now->domain;
+  });
+  return same && declared_budget(state, next) <= declared_budget(state, state.config);
 }
 
 }  // namespace
@@ -364,6 +381,8 @@ std::vector<Finding> check_state_limits(const ClusterState& state, const Configu
                                          Bytes{limits::kDeclarations})});
     return findings;
   }
+  // Without the memo, the comparison would cost more than it saves.
+  if (state.config.measured.last && is_known_not_to_grow(state, next)) return findings;
   if (budget_with(state, next, retained_bound) <= limits::kSnapshot) return findings;
   const std::size_t needed = snapshot_budget(state, next);
   if (needed > limits::kSnapshot && needed > snapshot_budget(state, state.config)) {

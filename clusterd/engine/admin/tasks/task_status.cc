@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/admin/tasks/task_table.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/notices/tasks.h"
 
 namespace clusterd {
@@ -15,7 +16,9 @@ TaskReport report_without_detail(const ClusterState& state, const LocalView& loc
   if (status.node) report.node = node_name(state, *status.node);
   // The progress of a migration is not logged.
   const auto copy = task.vm ? local.copies.find(*task.vm) : local.copies.end();
-  if (copy != local.copies.end() && copy->second.op == task.id.entry && !task.ended) {
+  if (copy == local.copies.end() || task.ended) return report;
+  const VmOperation* live = task.kind == TaskKind::migration ? migration_of(state, task) : nullptr;
+  if (copy->second.op == (live != nullptr ? live->id : task.id.entry)) {
     status.total = copy->second.total;
     status.done = status.total - std::min(copy->second.left, status.total);
   }

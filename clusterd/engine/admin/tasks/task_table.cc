@@ -113,6 +113,7 @@ void settle_tasks(ClusterState& state, bool renew_deadlines) {
   settle_clones(state);
   settle_moves(state);
   settle_site_tests(state);
+  settle_migration_tasks(state);
   auto& open = state.tasks.open;
   for (auto next = open.begin(); next != open.end();) {
     const auto current = next++;
@@ -190,7 +191,9 @@ std::optional<Notice> on(ApplyContext& entry, const ExpireTask& body) {
 std::optional<Notice> on(ApplyContext& entry, const EndTask& body) {
   if (synced_member(entry.state, entry.sender) == nullptr) return notice::sender_not_synced();
   Task* task = find_open_task(entry.state, body.task);
-  if (task == nullptr || (task->kind != TaskKind::drain && !followed_command(task->kind))) {
+  if (task == nullptr) return notice::task_entry_stale();
+  if (task->kind != TaskKind::drain && !followed_command(task->kind) &&
+      !awaits_moved_start(*task)) {
     return notice::task_entry_stale();
   }
   task->result = body.result;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/notices/tasks.h"
 
 namespace clusterd {
@@ -13,6 +14,9 @@ constexpr std::pair<TaskKind, VmCommandKind> kFollowedCommands[] = {
     {TaskKind::stop, VmCommandKind::stop},
     {TaskKind::stop, VmCommandKind::force_stop},
     {TaskKind::restart, VmCommandKind::restart}};
+
+// Migrations may wait for hours, so they leave this many tasks to the other commands.
+constexpr std::size_t kTasksBesideMigrations = 32;
 
 std::optional<TaskKind> following_task(VmCommandKind kind) {
   for (const auto& [task, command] : kFollowedCommands) {
@@ -53,13 +57,17 @@ std::optional<VmCommandKind> followed_command(TaskKind kind) {
 std::optional<Notice> check_command_task(const ClusterState& state, const VmCommandEntry& command) {
   if (!command.as_task) return std::nullopt;
   // The VM's own task is joined or replaced. A quarter is reserved for administrators.
+  const bool migrates = command.kind == VmCommandKind::migrate;
+  if (migrates && find_move_task(state, command.vm, command.to)) return std::nullopt;
   std::size_t open = 0;
   for (const auto& [id, task] : state.tasks.open) {
+    if (awaits_move(task)) ++open;
     if (!followed_command(task.kind)) continue;
-    if (task.vm == command.vm) return std::nullopt;
+    if (task.vm == command.vm && !migrates) return std::nullopt;
     ++open;
   }
-  if (open < kVmCommandTaskLimit / 4 * (command.authorized_for ? 3 : 4)) return std::nullopt;
+  const std::size_t limit = kVmCommandTaskLimit / 4 * (command.authorized_for ? 3 : 4);
+  if (open + (migrates ? kTasksBesideMigrations : 0) < limit) return std::nullopt;
   return notice::task_too_many_commands(open);
 }
 
@@ -69,9 +77,12 @@ void track_command(ApplyContext& entry, const VmCommandEntry& command) {
   const std::optional<TaskKind> kind = following_task(command.kind);
   // The result of the earlier restart may be on its way, and must not count for this one.
   const bool restarts_again = kind == TaskKind::restart && !vm.restart_requested && active_on(vm);
+  // Likewise, the failure of the earlier stop must not count for a power-off.
+  const bool stops_again =
+      kind == TaskKind::stop && vm.stops_failed > 0 && state.feature_level >= kMigrationTaskLevel;
   for (const auto& [id, task] : state.tasks.open) {
     if (task.vm != command.vm || !followed_command(task.kind)) continue;
-    if (task.kind == kind && !restarts_again) {
+    if (task.kind == kind && !restarts_again && !stops_again) {
       entry.task = id;
     } else {
       report_result(state, id, TaskOutcome::cancelled,

@@ -12,7 +12,8 @@ extern const TaskType kVmCommandTask;
 // Returns the command that a task of this kind follows, or nullopt for the other kinds.
 [[nodiscard]] std::optional<VmCommandKind> followed_command(TaskKind kind);
 
-// Returns the reason if the command asks for a task, and too many are open.
+// Returns the reason if the command asks for a task, and too many are open. The migrations that
+// are not live count too (placement/migration/migration_tasks.h). Precondition: the VM exists.
 [[nodiscard]] std::optional<Notice> check_command_task(const ClusterState& state,
                                                        const VmCommandEntry& command);
 

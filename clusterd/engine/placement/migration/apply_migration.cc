@@ -8,6 +8,7 @@
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/constraints/cpu_features.h"
@@ -87,7 +88,7 @@ void ignore_departures_from(const ClusterState& state, VmId id, VmState& vm, Nod
 // Records how the migration `operation` has ended, in the history and in its task.
 void record_migration(ClusterState& state, const OpId& operation, TaskOutcome outcome, NodeId node,
                       const VmId& vm, Notice result) {
-  report_result(state, {operation}, outcome, {result});
+  report_result(state, migration_task(state, vm, operation), outcome, {result});
   const bool succeeded = outcome == TaskOutcome::succeeded;
   record(state, succeeded ? EventKind::migration_completed : EventKind::migration_failed, node, vm,
          std::move(result));
@@ -273,7 +274,7 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
       vm_storage().timeout(state, vm) + migration_period(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
   follow_handover(state, vm);
-  open_task(state, TaskKind::migration, vm.name, body.vm);
+  begin_migration_task(state, body.vm, body.to.node);
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);
   const auto& started = balances                          ? notice::balance_migration_started
@@ -314,7 +315,7 @@ std::optional<Notice> on(ApplyContext& entry, const ExtendMigration& body) {
   auto& first = operation->migration->first_deadline;
   first = first.value_or(operation->deadline);
   operation->deadline = std::max(operation->deadline, state.time + kMigrationPeriod);
-  Task* task = find_open_task(state, {body.op});
+  Task* task = find_open_task(state, migration_task(state, body.vm, body.op));
   if (task != nullptr && task->deadline && !operation->migration->cancelled) {
     task->deadline = operation->deadline + kTaskCancelLimit;
   }

@@ -22,6 +22,28 @@ ControlReply drain_reply(bool done, Notice what) {
   return {done ? ReplyCode::done : ReplyCode::rejected, {std::move(what)}};
 }
 
+// The notice is kept in the cluster state. `clusterctl get vms` shows the other VMs.
+Notice remaining_vms_notice(const std::string& node, std::vector<Notice> remaining) {
+  constexpr std::size_t kListed = 20;
+  if (remaining.size() > kListed) {
+    const std::size_t others = remaining.size() - kListed;
+    remaining.resize(kListed);
+    remaining.push_back(notice::task_more_remain(others));
+  }
+  return notice::reply_drain_partial(node, remaining);
+}
+
+// Returns whether a VM without a target makes the drain fail. As in the forecast, only
+// `migration: never` does not. A shutdown also gives up on VMs for other reasons of their own.
+bool fails_drain(const ClusterState& state, const Relocation& relocation, const NoCandidate& none) {
+  if (state.vms.at(relocation.vm).migration.abandoned) return true;
+  const bool lacks_node = std::ranges::any_of(
+      none.excluded, [](const Exclusion& one) { return one.kind != ExclusionKind::migration; });
+  if (lacks_node) return true;
+  return none.reason != notice::relocation_forbidden() &&
+         !is_shutting_down(state.nodes.at(relocation.from.node));
+}
+
 // Returns the failure if two retries have failed too. A target is tried again only after all others
 // have failed, and the back-off before the retries rides out a short job of another program.
 std::optional<Notice> lasting_failure(const ClusterState& state, const VmState& vm) {
@@ -87,6 +109,26 @@ Notice describe_drain(const ClusterState& state, const Task& task, ClusterTime n
   return std::get<ControlReply>(outcome).notices.front();
 }
 
+// The command succeeds if VMs stay as they should, but the task must not: the node is not empty.
+TaskResult drain_result(const ClusterState& state, NodeId node, ControlReply reply) {
+  TaskResult result = task_result_of(std::move(reply));
+  if (result.outcome != TaskOutcome::succeeded) return result;
+  if (result.notices.front() != notice::reply_drain_done) result.outcome = TaskOutcome::incomplete;
+  const auto stay = shutdown_drain_blocker(state, node);
+  if (!stay || result.outcome == TaskOutcome::succeeded) return result;
+  std::vector<Notice> remaining;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    const auto here = [&](const auto& holder) { return holder.first.node == node; };
+    if (!std::ranges::any_of(vm.holders, here)) continue;
+    remaining.push_back(notice::remains_no_target(vm.name, *stay));
+  }
+  // An EndTask may carry only one notice (codec/validate.cc).
+  if (!remaining.empty()) {
+    result.notices.front() = remaining_vms_notice(node_name(state, node), std::move(remaining));
+  }
+  return result;
+}
+
 }  // namespace
 
 const TaskType kDrainTask{observe_drain, cancel_drain, describe_drain, nullptr, true};
@@ -94,6 +136,14 @@ const TaskType kDrainTask{observe_drain, cancel_drain, describe_drain, nullptr, 
 void open_drain_task(ClusterState& state, NodeId node) {
   const TaskId id = open_task(state, TaskKind::drain, node_name(state, node));
   state.tasks.open.at(id).status = {.node = node};
+}
+
+void reopen_drain_task(ClusterState& state, NodeId node) {
+  constexpr std::uint32_t kRepeatedDrainLevel = 4;
+  const bool is_open = std::ranges::any_of(state.tasks.open, [&](const auto& one) {
+    return one.second.kind == TaskKind::drain && one.second.status->node == node;
+  });
+  if (!is_open && state.feature_level >= kRepeatedDrainLevel) open_drain_task(state, node);
 }
 
 NodeWork work_on(const ClusterState& state, NodeId node) {
@@ -171,11 +221,7 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     const auto* none = std::get_if<NoCandidate>(&relocation.result);
     if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm)) &&
         !awaits_secondary(state, relocation, now)) {
-      // A stale copy on the target is removed without an operator, so the drain keeps waiting.
-      blocked = blocked || state.vms.at(relocation.vm).migration.abandoned ||
-                std::ranges::any_of(none->excluded, [](const Exclusion& one) {
-                  return one.kind != ExclusionKind::migration;
-                });
+      blocked = blocked || fails_drain(state, relocation, *none);
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
     } else if (const auto failure = abandoned_relocation(state, relocation, now)) {
       blocked = true;
@@ -209,14 +255,7 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   blocked = blocked || !work.kept.empty();
   if (!blocked && !storage.needed.empty()) return drain_reply(false, storage.needed.front());
   if (remaining.empty()) return drain_reply(true, notice::reply_drain_done(name));
-  // The reply is kept in the cluster state. `clusterctl get vms` shows the other VMs.
-  constexpr std::size_t kListed = 20;
-  if (remaining.size() > kListed) {
-    const std::size_t others = remaining.size() - kListed;
-    remaining.resize(kListed);
-    remaining.push_back(notice::task_more_remain(others));
-  }
-  return drain_reply(!blocked, notice::reply_drain_partial(name, remaining));
+  return drain_reply(!blocked, remaining_vms_notice(name, std::move(remaining)));
 }
 
 std::vector<Notice> drain_alarms(const ClusterState& state) {
@@ -242,9 +281,10 @@ std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now) {
   for (const auto& [id, task] : state.tasks.open) {
     // The VMs leave once the cluster may act again.
     if (task.kind != TaskKind::drain || start_blocker(state)) continue;
-    auto outcome = drain_outcome(state, *task.status->node, now);
+    const NodeId node = *task.status->node;
+    auto outcome = drain_outcome(state, node, now);
     auto* reply = std::get_if<ControlReply>(&outcome);
-    if (reply != nullptr) ends.push_back({id, task_result_of(std::move(*reply))});
+    if (reply != nullptr) ends.push_back({id, drain_result(state, node, std::move(*reply))});
   }
   return ends;
 }

@@ -16,6 +16,8 @@ extern const TaskType kDrainTask;
 
 // Opens the task of a node that has just been drained.
 void open_drain_task(ClusterState& state, NodeId node);
+// Opens a task for a repeated drain, unless one is open or the feature level is too low.
+void reopen_drain_task(ClusterState& state, NodeId node);
 
 // The work of a node that belongs to no VM on it, and that a shutdown of the node would interrupt.
 struct NodeWork {
@@ -33,16 +35,17 @@ struct NodeWork {
 // move them nor confirm that they have left.
 [[nodiscard]] std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node);
 
-// Returns the result if no remaining VM can leave, and otherwise the progress. The drain still
-// succeeds if VMs stay for a reason of their own, such as `migration: never`. It fails if no node
-// can take one, if its migrations keep failing, or for unplanned_vms(). This runs the scheduler.
+// Returns the reply to the command if no remaining VM can leave, and otherwise the progress. The
+// command still succeeds if only VMs with `migration: never` stay, or if a shutdown does not wait
+// for a VM. It fails for any other VM that stays. This runs the scheduler.
 [[nodiscard]] std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state,
                                                                NodeId node, ClusterTime now);
 
 // Returns an alarm for each drained node with VMs whose migrations keep failing on every target.
 [[nodiscard]] std::vector<Notice> drain_alarms(const ClusterState& state);
 
-// Returns an entry for each open drain that has its result.
+// Returns an entry for each open drain that has its result. That is `incomplete` if the command
+// succeeds although VMs stay.
 [[nodiscard]] std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now);
 
 }  // namespace clusterd

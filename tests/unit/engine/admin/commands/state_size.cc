@@ -95,6 +95,14 @@ TEST_CASE_METHOD(LoggedCluster, "state size: a state beyond the limit can shrink
   CHECK_FALSE(exceeds(validate_change(state(), body).findings));
   body.upsert.nodes["n1"].labels["rack"] = "r1";
   CHECK(exceeds(validate_change(state(), body).findings));
+  // The memo allows a shortcut for changes that keep all domains.
+  measure_declarations(state().config);
+  CHECK(exceeds(validate_change(state(), body).findings));
+  ChangeConfiguration policy = change();
+  policy.upsert.vms["large0"] = state().config.vms.at("large0");
+  CHECK_FALSE(exceeds(validate_change(state(), policy).findings));
+  policy.upsert.vms["large0"].policy.priority = 7;
+  CHECK(exceeds(validate_change(state(), policy).findings));
   delete_vm("large0");
 }
 

@@ -4,7 +4,10 @@
 #include "clusterd/engine/data/backup/job_request.h"
 #include "clusterd/engine/log/plan.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/placement/migration/migration_tasks.h"
+#include "clusterd/notices/admin.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/migration.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/tasks.h"
 #include "tests/support/backup_bench.h"
@@ -48,6 +51,34 @@ struct TaskBench : BackupBench {
                            Cause::migrate_command});
     return newest_task(state()).id;
   }
+};
+
+struct CommandBench : LoggedCluster {
+  CommandBench() { state().feature_level = kMigrationTaskLevel; }
+
+  Applied ask(const VmId& id, std::optional<NodeId> to) {
+    return deliver(
+        VmCommandEntry{.vm = id, .kind = VmCommandKind::migrate, .to = to, .as_task = true});
+  }
+  TaskId ask_for_web(std::optional<NodeId> to) { return ask(web, to).task.value(); }
+  const Task& task(const TaskId& id) {
+    const Task* found = find_task(state(), id);
+    REQUIRE(found != nullptr);
+    return *found;
+  }
+  TaskOutcome outcome_of(const TaskId& id) {
+    REQUIRE(task(id).ended);
+    return task(id).result.value().outcome;
+  }
+  Generation web_generation() { return vm_state("web").generation; }
+  OpId web_operation() { return vm_state("web").operation.value().id; }
+  void begin_copy(const std::string& to) {
+    must(MigrateVm{web, web_generation(), host("n1"), host(to), Cause::migrate_command});
+  }
+  void end_operation(NodeId on, DomainState found, Outcome result = Outcome::done) {
+    must(VmOperationResult{web_operation(), web, result, found}, on);
+  }
+  void begin_stop() { must(StopVm{web, web_generation(), host("n1"), Cause::maintenance}); }
 };
 
 }  // namespace
@@ -219,6 +250,146 @@ TEST_CASE_METHOD(TaskBench, "tasks: a restart that a start has withdrawn does no
   cluster.must(VmCommandEntry{web, VmCommandKind::start});
   CHECK(task(id).result.value().outcome == TaskOutcome::cancelled);
   CHECK(state().tasks.open.empty());
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a live migration continues the task of its command") {
+  const TaskId id = ask_for_web(n2);
+  CHECK(task(id).status->activity == TaskActivity::queued);
+  CHECK(task(id).deadline == now() + kLongTaskLimit);
+  CHECK(task_progress(state(), id, now()) == notice::migration_waits);
+  begin_copy("n2");
+  CHECK(state().tasks.open.size() == 1);
+  CHECK(task(id).deadline == vm_state("web").operation->deadline + kTaskCancelLimit);
+  CHECK(ask_for_web(n2) == id);
+  CHECK(ask(web, n3).rejection);
+  LocalView local;
+  local.copies[web] = {web_operation(), web, 100, 40};
+  CHECK(report_task(state(), local, task(id), now()).task.status->done == 60);
+  end_operation(n1, DomainState::absent);
+  end_operation(n2, DomainState::running);
+  CHECK(outcome_of(id) == TaskOutcome::succeeded);
+  CHECK(state().tasks.ended.size() == 1);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a new migration waits beside the cleanup of a failed one") {
+  const TaskId first = ask_for_web(n2);
+  begin_copy("n2");
+  const OpId copy = web_operation();
+  end_operation(n1, DomainState::running, Outcome::failed_without_effect);
+  const TaskId second = ask_for_web(n3);
+  CHECK_FALSE(task(first).ended);
+  must(VmOperationResult{copy, web, Outcome::done, DomainState::absent}, n2);
+  CHECK(outcome_of(first) == TaskOutcome::failed);
+  CHECK(awaits_move(task(second)));
+  CHECK_FALSE(task(second).result);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a command joins the move of an affinity group") {
+  const VmId db = vm("db", {.on = "n1"}).vm_id("db");
+  declaration("web").policy.placement->affinity = {"db"};
+  const TaskId first = ask_for_web(n2);
+  CHECK(ask(db, n3).rejection == notice::migrate_already_requested);
+  CHECK(deliver(VmCommandEntry{db, VmCommandKind::migrate}).rejection ==
+        notice::migrate_already_requested);
+  const TaskId second = ask(db, std::nullopt).task.value();
+  CHECK(second != first);
+  CHECK(task(second).vm == db);
+  CHECK(ask(db, n2).task == second);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a migration whose task has ended is not carried out") {
+  const TaskId id = ask_for_web(n2);
+  TaskOutcome expected = TaskOutcome::cancelled;
+  SECTION("it is cancelled") {
+    must(CancelTaskEntry{id});
+  }
+  SECTION("the VM is stopped, and started again at once") {
+    must(VmCommandEntry{web, VmCommandKind::stop});
+    must(VmCommandEntry{web, VmCommandKind::start});
+  }
+  SECTION("its deadline passes") {
+    wait(kLongTaskLimit);
+    must(ExpireTask{id});
+    expected = TaskOutcome::failed;
+  }
+  SECTION("the VM cannot be stopped for a move by restart") {
+    begin_stop();
+    end_operation(n1, DomainState::running, Outcome::failed_without_effect);
+    expected = TaskOutcome::failed;
+  }
+  CHECK(outcome_of(id) == expected);
+  CHECK_FALSE(vm_state("web").migration.requested);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: the deletion of a VM cancels its waiting migration") {
+  const TaskId id = ask_for_web(n2);
+  leaves_ring(n1);
+  delete_vm("web");
+  CHECK(outcome_of(id) == TaskOutcome::cancelled);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a migration to another node than the named one fails") {
+  const TaskId id = ask_for_web(n2);
+  begin_copy("n3");
+  CHECK(outcome_of(id) == TaskOutcome::failed);
+  CHECK(task(id).result->notices.at(0) == notice::migration_diverted);
+  CHECK(state().tasks.open.contains(TaskId{web_operation()}));
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a move by restart succeeds only on an acceptable node") {
+  declaration("web").policy.migration = MigrationPolicy::restart;
+  const bool names_target = GENERATE(false, true);
+  const std::string reached = GENERATE("n1", "n2", "n3");
+  const TaskId id = ask_for_web(names_target ? std::optional(n2) : std::nullopt);
+  begin_stop();
+  CHECK(deliver(CancelTaskEntry{id}).rejection == notice::migration_restart_begun);
+  end_operation(n1, DomainState::absent);
+  CHECK(plan_command_results(state(), now()).empty());
+  must(StartVm{web, web_generation(), host(reached), Cause::maintenance});
+  CHECK_FALSE(task(id).ended);
+  end_operation(node_id(reached), DomainState::running);
+  const bool arrived = names_target ? reached == "n2" : reached != "n1";
+  CHECK(outcome_of(id) == (arrived ? TaskOutcome::succeeded : TaskOutcome::failed));
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: below its feature level, a migrate command opens none") {
+  state().feature_level = kMigrationTaskLevel - 1;
+  CHECK_FALSE(ask(web, n2).task);
+  CHECK(vm_state("web").migration.requested);
+  CHECK(state().tasks.open.empty());
+  CHECK(ask(web, n2).rejection == notice::migrate_already_requested);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: the failure of a stop does not count for a power-off") {
+  VmCommandEntry stop{.vm = web, .kind = VmCommandKind::stop, .as_task = true};
+  const TaskId first = deliver(stop).task.value();
+  must(StopVm{web, web_generation(), host("n1"), Cause::desired});
+  end_operation(n1, DomainState::running, Outcome::failed_without_effect);
+  const EndTask late = plan_command_results(state(), now()).at(0);
+  stop.kind = VmCommandKind::force_stop;
+  const TaskId second = deliver(stop).task.value();
+  CHECK(deliver(late).rejection == notice::task_entry_stale);
+  CHECK(outcome_of(first) == TaskOutcome::cancelled);
+  CHECK_FALSE(task(second).ended);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: a drain that leaves a VM by its policy is incomplete") {
+  declaration("web").policy.migration = MigrationPolicy::never;
+  must(forced(NodeCommandKind::drain, "n1"));
+  const TaskResult result = plan_drains(state(), now()).at(0).result;
+  CHECK(result.outcome == TaskOutcome::incomplete);
+  CHECK(result.notices.at(0).contains(notice::remains_no_target));
+  CHECK(std::get<ControlReply>(drain_outcome(state(), n1, now())).code == ReplyCode::done);
+}
+
+TEST_CASE_METHOD(CommandBench, "tasks: the drain of a shutdown that moves no VM names them") {
+  state().config.cluster.drain_on_shutdown = false;
+  NodeCommandEntry shutdown = forced(NodeCommandKind::drain, "n1");
+  shutdown.for_shutdown = true;
+  must(shutdown);
+  const TaskResult result = plan_drains(state(), now()).at(0).result;
+  CHECK(result.outcome == TaskOutcome::incomplete);
+  CHECK(result.notices.at(0).contains(notice::remains_no_target));
 }
 
 TEST_CASE_METHOD(TaskBench, "tasks: an operator's backups are extra, except for one per interval") {
