@@ -17,8 +17,11 @@ CompressedText::CompressedText(std::string_view text)
     : size_(static_cast<std::uint32_t>(text.size())), digest_(digest_of(text)) {
   if (text.size() >= kMinCompressedText) {
     std::string frame(text.size() - 1, '\0');  // compression fails unless it saves space
-    const std::size_t size =
-        ZSTD_compress(frame.data(), frame.size(), text.data(), text.size(), ZSTD_CLEVEL_DEFAULT);
+    thread_local const std::unique_ptr<ZSTD_CCtx, decltype(&ZSTD_freeCCtx)> context(
+        ZSTD_createCCtx(), ZSTD_freeCCtx);
+    CLUSTERD_ASSERT(context != nullptr);
+    const std::size_t size = ZSTD_compressCCtx(context.get(), frame.data(), frame.size(),
+                                               text.data(), text.size(), ZSTD_CLEVEL_DEFAULT);
     if (!ZSTD_isError(size)) {
       stored_ = frame.substr(0, size);
       return;

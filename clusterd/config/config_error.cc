@@ -87,10 +87,9 @@ std::optional<std::string> read_text_stream(const std::string& file, std::FILE* 
     return std::nullopt;
   }
   // YAML and XML forbid control characters, but the YAML parser treats NUL as the end of the file.
-  const auto control = std::find_if(text.begin(), text.end(), [](const char& c) {
-    return has_control({&c, 1});
-  });
-  if (control != text.end()) {
+  if (has_control(text)) {
+    const auto control =
+        std::ranges::find_if(text, [](const char& c) { return has_control({&c, 1}); });
     const auto offset = static_cast<std::size_t>(control - text.begin());
     errors.push_back({place_of(file, text, offset),
                       character_name(static_cast<char32_t>(*control)) + " is not allowed" +

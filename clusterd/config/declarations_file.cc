@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <utility>
 
 #include "clusterd/config/agent_options.h"
 #include "clusterd/config/domain_file.h"
@@ -12,6 +13,7 @@
 #include "clusterd/config/image_choice.h"
 #include "clusterd/config/input_files.h"
 #include "clusterd/config/input_limits.h"
+#include "clusterd/config/plan_excerpt.h"
 #include "clusterd/config/profile_hardware.h"
 #include "clusterd/config/read_sections.h"
 #include "clusterd/config/time_zone.h"
@@ -38,7 +40,8 @@ bool has_form_of_export(std::string_view text) {
 
 class Loader {
  public:
-  Loader(const AgentMetadata& metadata, Purpose purpose) : metadata_(metadata), purpose_(purpose) {}
+  Loader(const AgentMetadata& metadata, Purpose purpose, StoredConfiguration fetch_stored = {})
+      : metadata_(metadata), purpose_(purpose), fetch_stored_(std::move(fetch_stored)) {}
 
   LoadedDeclarations load(std::set<std::string> paths) {
     const std::string first = paths.empty() ? "" : *paths.begin();
@@ -283,8 +286,10 @@ class Loader {
     const fs::path path = directory_ / relative_path;
     std::error_code problem;
     // After a symbolic link to a directory, ".." leads elsewhere than the shorter name suggests.
-    const bool is_same = fs::equivalent(path, path.lexically_normal(), problem);
-    const std::string file = (is_same ? path.lexically_normal() : path).string();
+    const fs::path shorter = path.lexically_normal();
+    const bool is_same =
+        shorter.native() == path.native() || fs::equivalent(path, shorter, problem);
+    const std::string file = (is_same ? shorter : path).string();
     if (!fs::exists(file, problem)) {
       value.error("no such file: " + sanitize_line(file));
       return;
@@ -292,11 +297,23 @@ class Loader {
     auto xml = read_text_file(file, limits::kDomainXml, out_.errors);
     if (!xml) return;
     xml = without_former_name(std::move(*xml), vm, declaration.renamed_from);
-    auto facts = read_domain(file, *xml, vm, out_.errors);
+    if (fetch_stored_ && xml_.size() >= kMaxExcerptVms)
+      stored_ = std::exchange(fetch_stored_, {})();
+    const bool is_stored = stored_ != nullptr && stored_->vms.contains(vm);
+    auto facts =
+        read_domain(file, *xml, vm, out_.errors, is_stored ? &stored_->vms.at(vm).domain : nullptr);
     if (!facts) return;
-    xml_.emplace(facts->xml, *xml);
+    xml_.emplace(facts->xml, compressed(facts->xml, *xml));
     out_.domain_files.emplace(facts->xml, file);
     declaration.domain = std::move(*facts);
+  }
+
+  // Decompressing is several times faster than compressing.
+  [[nodiscard]] CompressedText compressed(Digest digest, const std::string& xml) const {
+    if (stored_ == nullptr) return xml;
+    const auto known = stored_->domain_xml.find(digest);
+    if (known == stored_->domain_xml.end() || known->second.text() != xml) return xml;
+    return known->second;
   }
 
   void check_device(const YamlValue& value, const FenceDevice& device) {
@@ -316,6 +333,8 @@ class Loader {
 
   const AgentMetadata& metadata_;
   const Purpose purpose_;
+  StoredConfiguration fetch_stored_;  // empty once it has been called
+  const Configuration* stored_ = nullptr;
   bool reads_domains_ = true;
   fs::path directory_;  // the base of the relative paths in the current file
   YamlSession session_;
@@ -338,6 +357,12 @@ LoadedDeclarations load_declarations(const std::string& path, const AgentMetadat
 LoadedDeclarations load_declarations(const std::set<std::string>& paths,
                                      const AgentMetadata& metadata, Purpose purpose) {
   return Loader(metadata, purpose).load(paths);
+}
+
+LoadedDeclarations reload_declarations(const std::set<std::string>& paths,
+                                       const AgentMetadata& metadata,
+                                       const StoredConfiguration& stored) {
+  return Loader(metadata, Purpose::apply, stored).load(paths);
 }
 
 LoadedDeclarations parse_declarations(const std::string& origin, const std::string& text) {

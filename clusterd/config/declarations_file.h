@@ -41,6 +41,15 @@ inline constexpr const char* kDeclarationPathsHelp =
                                                    const AgentMetadata& metadata,
                                                    Purpose purpose = Purpose::apply);
 
+// Returns the stored configuration, which must outlive the loading, or null if it is not available.
+using StoredConfiguration = std::function<const Configuration*()>;
+
+// Like load_declarations(), but faster for the domain XML that is stored already. It calls `stored`
+// at most once, and only for more domains than an excerpt can have (plan_excerpt.h).
+[[nodiscard]] LoadedDeclarations reload_declarations(const std::set<std::string>& paths,
+                                                     const AgentMetadata& metadata,
+                                                     const StoredConfiguration& stored);
+
 // Reads the declarations in `text`, for which errors name `origin`. It opens no file, so the VMs
 // have no domain.
 [[nodiscard]] LoadedDeclarations parse_declarations(const std::string& origin,

@@ -294,8 +294,13 @@ std::vector<Finding> place_disks(ApplyConfiguration& request, const Configuratio
                                  const StorageReport& storage, const PlacingHints& hints) {
   Declarations& files = request.upsert;
   DiskPlacer placer(files, stored, storage, hints);
-  for (auto& [name, vm] : files.vms.edit_all()) {
+  // After edit_all(), each copy of the request would duplicate all VMs.
+  const VmDeclarations given = files.vms;
+  for (const auto& [name, declared] : given) {
+    if (declared.hardware == VmHardware{}) continue;
+    VmDeclaration vm = declared;
     placer.place_vm(name, vm, hints.is_derived || hints.derived_vms.contains(name));
+    if (vm != declared) files.vms.insert_or_assign(name, std::move(vm));
   }
   for (const auto& [name, declared] : stored.vms) {
     if (!leaves_vm_alone(request, name) || !placer.retires_disk_of(declared)) continue;

@@ -86,10 +86,15 @@ std::vector<Finding> record_first_boot_data(Declarations& files, const Configura
   for (const std::string& name : accepted) {
     if (!files.vms.contains(name)) errors.push_back({"vms", notice::drift_unknown_vm(name)});
   }
-  for (auto& [name, vm] : files.vms.edit_all()) {
+  const VmDeclarations given = files.vms;
+  for (const auto& [name, declared] : given) {
     const bool is_compared = stored.vms.contains(name) && !accepted.contains(name);
-    vm.filled_with =
-        is_compared ? earlier_contents(vm, stored.vms.at(name)) : std::map<std::string, Digest>();
+    auto contents = is_compared ? earlier_contents(declared, stored.vms.at(name))
+                                : std::map<std::string, Digest>();
+    if (contents == declared.filled_with) continue;
+    VmDeclaration vm = declared;
+    vm.filled_with = std::move(contents);
+    files.vms.insert_or_assign(name, std::move(vm));
   }
   return errors;
 }

@@ -80,7 +80,7 @@ YamlNode to_yaml(const T& value, const schema::Format& format = {}) {
 
 template <class Section>
 void put_changed_keys(YamlNode& map, const Section& section) {
-  const Section defaults;
+  static const Section defaults{};
   schema::for_each_key(section, defaults, [&]<class T>(const auto& key, const T& default_value) {
     if constexpr (!std::is_same_v<T, DomainFacts>) {
       if (key.value == default_value && !key.format.is_required) return;
@@ -142,7 +142,12 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   }
   YamlNode vms = yaml_map();
   for (const auto& [name, vm] : config.vms) {
-    if (!received.contains(name)) put_entry(vms, name, vm_to_yaml(config, name, vm, files));
+    const bool is_wanted =
+        scope.section.empty() ||
+        (scope.section == "vms" && (scope.names.empty() || scope.names.contains(name)));
+    if (is_wanted && !received.contains(name)) {
+      put_entry(vms, name, vm_to_yaml(config, name, vm, files));
+    }
   }
   YamlNode root = yaml_map();
   put_entry(root, "cluster", to_yaml(config.cluster));

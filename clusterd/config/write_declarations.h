@@ -19,9 +19,9 @@ struct ExportScope {
   std::set<std::string> names;  // the objects of that section; empty: all
 };
 
-// Returns the text of each file by its relative path: cluster.yaml, and domains/VM.xml with each
-// VM's XML as stored, unless that is generated. Before writing the files, the caller must verify
-// the VM names with is_name(), because they are part of the paths.
+// Returns the text of each file by its relative path: cluster.yaml, and domains/VM.xml with the
+// stored XML of each VM in the scope, unless that is generated. Before writing the files, the
+// caller must verify the VM names with is_name(), because they are part of the paths.
 [[nodiscard]] std::map<std::string, std::string> write_declarations(const Configuration& config,
                                                                     const ExportScope& scope = {});
 

@@ -113,7 +113,10 @@ void add_argument(CLI::App& app, const Argument& argument) {
   if (!std::holds_alternative<bool*>(argument.target) && name != "--reason" && name != "program") {
     option->check(check_not_empty);
   }
-  if (!argument.choices.empty()) option->check(CLI::IsMember(argument.choices));
+  if (!argument.choices.empty()) {
+    const auto normalize = [](const std::string& value) { return lower_ascii(trimmed(value)); };
+    option->transform(CLI::IsMember(argument.choices, normalize));
+  }
   if (argument.max != 0) option->check(CLI::Range(std::uint64_t{1}, argument.max));
   if (!argument.needs.empty()) option->needs(argument.needs);
   for (const std::string& other : argument.excludes) option->excludes(other);

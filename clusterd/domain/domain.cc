@@ -8,6 +8,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/device.h"
+#include "clusterd/domain/read_again.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/values.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -28,7 +29,10 @@ bool is_mac(const std::string& text) {
 
 class DomainReader {
  public:
-  Reading read(std::string_view xml, const std::string& vm) {
+  // `stored` may be null; see read_again().
+  Reading read(std::string_view xml, const std::string& vm, const DomainFacts* stored) {
+    static const pugi::xpath_query kUefi(
+        "os[@firmware='efi' or nvram or varstore or loader/@type='pflash']");
     pugi::xml_document document;
     const auto parsed =
         document.load_buffer(xml.data(), xml.size(), pugi::parse_default, pugi::encoding_utf8);
@@ -44,9 +48,7 @@ class DomainReader {
       read_memory(root);
       read_vcpus(root);
       facts_.virt_type = sanitize_text(root.attribute("type").value(), limits::kName);
-      facts_.firmware_state =
-          root.select_node("os[@firmware='efi' or nvram or varstore or loader/@type='pflash']") ||
-          emulated_tpm(root);
+      facts_.firmware_state = root.select_node(kUefi) || emulated_tpm(root);
       read_machine(root);
       read_cpu(root.child("cpu"));
       read_boot_needs(root.child("os"));
@@ -54,15 +56,26 @@ class DomainReader {
       read_pinning(root);
       for (const auto& element : root.child("devices").children()) add_device(element);
       add_device(root.child("os").child("nvram"));
-      facts_.signatures = read_signatures(root);
-      facts_.settings = read_settings(root);
       facts_.xml = digest_of(xml);
       facts_.needs.insert({NeedKind::definition, ""});
+      if (stored == nullptr || !take_stored(*stored)) {
+        facts_.signatures = read_signatures(root);
+        facts_.settings = read_settings(root);
+      }
     }
     return {std::move(facts_), std::move(problems_)};
   }
 
  private:
+  // An earlier release may have derived fewer or other facts from the same XML.
+  bool take_stored(const DomainFacts& stored) {
+    facts_.signatures = stored.signatures;
+    facts_.settings = stored.settings;
+    if (stored.signatures.empty() || stored.settings.empty() || facts_ != stored) return false;
+    facts_ = stored;  // shared devices take no memory, and compare faster
+    return true;
+  }
+
   void fail(const pugi::xml_node& node, const std::string& message) {
     const auto offset = node.offset_debug();
     problems_.push_back({offset < 0 ? 0 : static_cast<std::size_t>(offset), message});
@@ -324,7 +337,11 @@ class DomainReader {
 }  // namespace
 
 Reading read(std::string_view xml, std::string_view vm) {
-  return DomainReader().read(xml, std::string(vm));
+  return DomainReader().read(xml, std::string(vm), nullptr);
+}
+
+Reading read_again(std::string_view xml, std::string_view vm, const DomainFacts& stored) {
+  return DomainReader().read(xml, std::string(vm), &stored);
 }
 
 }  // namespace clusterd::domain

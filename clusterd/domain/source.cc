@@ -99,7 +99,7 @@ std::string network_identity(const pugi::xml_node& source) {
     const std::string file = normal_path(attribute_of(source.child("config"), "file"));
     if (servers.empty() && !file.empty() && file != "/etc/ceph/ceph.conf") servers.insert(file);
   }
-  // The query can hold an access token, and clients get the identity (runtime/query_digests.h).
+  // The query can hold a token, and clients get the identity (model/config/query_digests.h).
   if (source.attribute("query")) {
     name += "?" + std::to_string(digest_of(attribute_of(source, "query")).value);
   }

@@ -62,17 +62,17 @@ Command with_confirmation(Command command) {
 
 Command cancel_job_command() {
   static std::string target;
-  return {
-      "cancel",
-      "Cancel a job, or all jobs of a VM",
-      {{.name = "job",
-        .target = &target,
-        .help = "Id of the job, or name of the VM",
-        .required = true}},
-      [](const Options& options) {
-        const auto job = TaskId::parse(target);
-        return run_command(options, job ? CancelBackup{job->entry, ""} : CancelBackup{{}, target});
-      }};
+  return {"cancel",
+          "Cancel a job, or all jobs of a VM",
+          {{.name = "job",
+            .target = &target,
+            .help = "Id of the job, or name of the VM",
+            .required = true}},
+          [](const Options& options) {
+            const auto job = TaskId::parse(target);
+            return run_command(options,
+                               job ? CancelBackup{job->entry, ""} : CancelBackup{{}, target});
+          }};
 }
 
 }  // namespace
@@ -98,7 +98,11 @@ ControlReply follow_backup_job(const Options& options, const ControlRequest& req
 
 int run_backup_job(const Options& options, const ControlRequest& request) {
   const ControlReply reply = follow_backup_job(options, request);
-  const auto job = reply.payload.empty() ? std::nullopt : find_backup_job(options, reply.payload);
+  // The job is only in the status of all VMs, and the text shows only the checks of a test.
+  const auto* command = std::get_if<BackupCommand>(&request);
+  const bool is_shown = options.json || command == nullptr || command->kind == BackupJobKind::test;
+  const auto job =
+      is_shown && !reply.payload.empty() ? find_backup_job(options, reply.payload) : std::nullopt;
   if (job && !options.json) print_text(format_test_checks(*job));
   return finish(options, reply, {{"job", job ? json_of(*job) : Json()}});
 }

@@ -16,6 +16,7 @@
 #include "clusterd/ctl/core/known_names.h"
 #include "clusterd/ctl/core/repeat_checks.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/vm_batch.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/notices/backup_status.h"
@@ -116,10 +117,9 @@ int list_points(const Options& options, const RepositoryArguments& arguments, co
       points.push_back(mover::report_point(label_of(repository), point));
       const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
       table.add({owners.at(point.vm_name) == point.vm ? point.vm_name : point.vm, point.id,
-                 format_in_zone(ClusterTime{point.time_ms}, zone),
-                 or_dash(point.name), point.consistency, format_size(point.size),
-                 format_size(point.bytes_added), label_of(repository),
-                 format_point_disks(point.disks)});
+                 format_in_zone(ClusterTime{point.time_ms}, zone), or_dash(point.name),
+                 point.consistency, format_size(point.size), format_size(point.bytes_added),
+                 label_of(repository), format_point_disks(point.disks)});
     }
   }
   // A location is read without a cluster, so its names cannot be checked.
@@ -213,7 +213,8 @@ std::variant<Selections, ControlReply> find_repositories(const Options& options,
                                                          const RepositoryArguments& arguments,
                                                          const std::string& vm) {
   if (!arguments.password_file.empty()) return select_location(arguments, vm);
-  const auto stored = fetch_configuration(options);
+  const auto stored =
+      vm.empty() ? fetch_configuration(options) : fetch_configuration_of(options, {vm});
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
   const auto& config = std::get<Configuration>(stored);
   std::string wanted = arguments.repository;

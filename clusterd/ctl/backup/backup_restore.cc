@@ -18,6 +18,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/random_uuid.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/lost_snapshots.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
@@ -64,12 +65,9 @@ struct NextStart {
 // Returns how the declared VM would start next.
 std::variant<NextStart, ControlReply> fetch_next_start(const Options& options,
                                                        const std::string& vm) {
-  const ControlReply reply = send_request(options, ExportDomain{vm});
-  if (reply.code != ReplyCode::done) return reply;
-  ExportedDomain exported;
-  Reader reader(reply.payload);
-  reader.read(exported);
-  if (!reader.complete()) return refusal(notice::ctl_reply_unreadable());
+  const auto fetched = fetch_vm_export(options, vm);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const ExportedDomain& exported = std::get<VmExport>(fetched).domain;
   const auto xml = domain::apply_changes(exported.declared, exported.changes);
   if (!xml) return refusal(notice::ctl_vm_export_failed(vm, xml.error().message));
   return NextStart{xml.value(), exported.disks};
@@ -271,7 +269,7 @@ ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmD
     request.upsert.domain_xml[after->domain.xml] = vm.xml;
   }
   for (int attempt = 1;; ++attempt) {
-    const auto stored = fetch_configuration(options);
+    const auto stored = fetch_configuration_of(options, {vm.name});
     if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
     const auto& config = std::get<Configuration>(stored);
     const auto found = config.vms.find(vm.name);
@@ -300,7 +298,7 @@ void undo_declaration(const Options& options, const NewVm& vm, const VmDeclarati
 // A VM that has once left a recovery plan is held when it is declared again. The confirmation that
 // the original is off covers that hold.
 ControlReply release_if_left_plan(const Options& options, const std::string& name) {
-  const auto status = fetch_status(options);
+  const auto status = query_vms(options, {{name}, ""});
   if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
   for (const VmReport& vm : std::get<StatusReport>(status).vms) {
     if (vm.name != name || !vm.hold || vm.hold->cause != HoldCause::left_plan) continue;
@@ -413,7 +411,9 @@ ControlReply restore_vm(const Options& options, const RestoreArguments& argument
     return send_request(
         options, RestoreRequest{arguments.vm, std::nullopt, false, arguments.discard_writes});
   }
-  const auto stored = fetch_configuration(options);
+  // A new VM is compared with all others. For a name that is not declared, the result has them.
+  const auto stored = arguments.copy.empty() ? fetch_configuration_of(options, {arguments.vm})
+                                             : fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
   const auto& config = std::get<Configuration>(stored);
   const auto found = find_repository(options, arguments.repository, arguments.vm);

@@ -16,6 +16,7 @@
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/task_title.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -139,8 +140,9 @@ std::string format_job_detail(const BackupJobReport& job) {
 std::string format_backup_jobs(const std::vector<BackupJobReport>& jobs, ClusterTime now) {
   Table table({"JOB", "KIND", "VM", "REPOSITORY", "STATE", "NODE", "SINCE", "DETAIL"});
   for (const BackupJobReport& job : jobs) {
-    table.add({job.id, text_of(job.kind), or_dash(job.vm), job.repository, text_of(job.state),
-               or_dash(job.node), format_age(job, now), format_job_detail(job)});
+    table.add({job.id, task_title(yaml_value(job.kind)), or_dash(job.vm), job.repository,
+               text_of(job.state), or_dash(job.node), format_age(job, now),
+               format_job_detail(job)});
   }
   return table.empty() ? "" : "\n" + table.str();
 }

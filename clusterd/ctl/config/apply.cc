@@ -33,10 +33,22 @@ config::ChangeIntent intent_of(ApplyConfiguration request, const ApplyMode& mode
 // Takes the declarations out of `loaded`.
 config::ChangeIntent intent_of_files(config::LoadedDeclarations& loaded, const ApplyMode& mode) {
   config::ChangeIntent intent = intent_of({}, mode);
-  if (!mode.skip_schema) intent.findings = check_domain_schema(loaded);
   intent.is_partial = !loaded.errors.empty();
   intent.request.upsert = std::move(loaded.declarations);
   return intent;
+}
+
+// Sets `stored` if the loader has needed the configuration.
+config::LoadedDeclarations load_files_to_apply(const Options& options,
+                                               const std::set<std::string>& paths,
+                                               std::optional<Configuration>& stored) {
+  const auto fetch = [&]() -> const Configuration* {
+    auto fetched = fetch_configuration(options);
+    auto* whole = std::get_if<Configuration>(&fetched);
+    return whole != nullptr ? &stored.emplace(std::move(*whole)) : nullptr;
+  };
+  return config::reload_declarations(paths, std::bind_front(cluster_agent_metadata, options),
+                                     fetch);
 }
 
 }  // namespace
@@ -44,7 +56,8 @@ config::ChangeIntent intent_of_files(config::LoadedDeclarations& loaded, const A
 ApplyResult apply_file(const Options& options, const std::string& file, const ApplyMode& mode) {
   config::LoadedDeclarations loaded =
       config::load_declarations(file, std::bind_front(cluster_agent_metadata, options));
-  return run_change(options, intent_of_files(loaded, mode), loaded, mode);
+  config::ChangeIntent intent = intent_of_files(loaded, mode);
+  return run_change(options, std::move(intent), std::move(loaded), mode);
 }
 
 ApplyResult apply_declarations(const Options& options, const Declarations& declarations,
@@ -86,8 +99,8 @@ Commands apply_commands() {
   static config::IdentityChoices identity;
   const auto apply_files = [](const Options& options) {
     if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
-    config::LoadedDeclarations loaded =
-        config::load_declarations(paths, std::bind_front(cluster_agent_metadata, options));
+    std::optional<Configuration> stored;
+    config::LoadedDeclarations loaded = load_files_to_apply(options, paths, stored);
     const ApplyMode mode{.dry_run = dry_run,
                          .skip_schema = skip_schema,
                          .allowed_removals = allowed_removals,
@@ -98,7 +111,7 @@ Commands apply_commands() {
     intent.prune = prune;
     intent.compares_states = true;
     intent.accepted_drift = accepted_drift;
-    const ApplyResult result = run_change(options, std::move(intent), loaded, mode);
+    const auto result = run_change(options, std::move(intent), std::move(loaded), mode, stored);
     const int code = finish_apply(options, result);
     return reports_drift && code == 0 && result.differs ? kDriftExitCode : code;
   };

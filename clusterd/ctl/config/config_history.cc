@@ -5,10 +5,10 @@
 #include "clusterd/ctl/config/plan_output.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/model/serialization.h"
-#include "clusterd/model/vm/definition.h"
 #include "clusterd/notices/audit.h"
 #include "clusterd/notices/ctl.h"
 
@@ -53,23 +53,34 @@ int print_version_diff(const Options& options, const Configuration& from, const 
   return 0;
 }
 
-int roll_back(const Options& options, bool dry_run, const std::set<std::string>& allowed_removals,
-              const Configuration& earlier, const Configuration& current) {
-  // The daemon rejects a new XML that names a disk which the running VM has left.
-  std::set<std::string> switched;
+// Returns the VMs that had another XML in `earlier`, and whose disks have changed while they ran.
+std::variant<std::set<std::string>, ControlReply> find_switched_vms(const Options& options,
+                                                                    const Configuration& earlier,
+                                                                    const Configuration& current) {
+  std::set<std::string> changed;
   const VmRenames renames = undone_renames(current, earlier);
   for (const auto& [name, vm] : current.vms) {
     const auto old = earlier.vms.find(name_after(renames, name));
-    if (old == earlier.vms.end() || old->second.domain.xml == vm.domain.xml) continue;
-    const ControlReply reply = send_request(options, ExportDomain{name});
-    if (reply.code != ReplyCode::done) return finish(options, reply);
-    const auto exported = from_bytes<ExportedDomain>(reply.payload);
-    if (!exported) return reject(options, notice::ctl_reply_unreadable());
-    for (const auto& [key, device] : exported->changes) {
-      if (key.starts_with(kDiskKey)) switched.insert(name);
+    if (old != earlier.vms.end() && old->second.domain.xml != vm.domain.xml) changed.insert(name);
+  }
+  std::set<std::string> switched;
+  if (changed.empty()) return switched;
+  const auto listed = query_vms(options, {changed, ""});
+  if (const auto* failed = std::get_if<ControlReply>(&listed)) return *failed;
+  for (const VmReport& vm : std::get<StatusReport>(listed).vms) {
+    for (const auto& difference : vm.definition.drift) {
+      if (difference.device.starts_with(kDiskKey)) switched.insert(vm.name);
     }
   }
-  const Rollback rollback = plan_rollback(current, earlier, switched);
+  return switched;
+}
+
+int roll_back(const Options& options, bool dry_run, const std::set<std::string>& allowed_removals,
+              const Configuration& earlier, const Configuration& current) {
+  // The daemon rejects a new XML that names a disk which the running VM has left.
+  const auto switched = find_switched_vms(options, earlier, current);
+  if (const auto* failed = std::get_if<ControlReply>(&switched)) return finish(options, *failed);
+  const Rollback rollback = plan_rollback(current, earlier, std::get<0>(switched));
   ApplyMode mode{.origin = current, .dry_run = dry_run, .allowed_removals = allowed_removals};
   if (dry_run || options.yes || rollback.changes_nothing()) {
     return finish_apply(options, apply_rollback(options, rollback, mode));

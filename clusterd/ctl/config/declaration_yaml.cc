@@ -1,7 +1,10 @@
 // `clusterctl get -o yaml`.
 #include <yaml-cpp/yaml.h>
+#include <string>
+#include <vector>
 
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -18,7 +21,9 @@ std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
 }
 
 int print_declarations(const Options& options, const config::ExportScope& scope) {
-  const auto stored = fetch_configuration(options);
+  std::vector<std::string> vms;
+  if (scope.section == "vms") vms.assign(scope.names.begin(), scope.names.end());
+  const auto stored = fetch_configuration_of(options, vms);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   const auto files = export_scope(std::get<Configuration>(stored), scope);
   if (const auto* failed = std::get_if<ControlReply>(&files)) return finish(options, *failed);

@@ -220,4 +220,14 @@ std::vector<Finding> check_domain_schema(config::LoadedDeclarations& loaded,
   return {};
 }
 
+std::vector<Finding> check_changed_domains(config::LoadedDeclarations& loaded,
+                                           const Configuration& stored) {
+  std::erase_if(loaded.domain_files, [&](const auto& file) {
+    const auto known = stored.domain_xml.find(file.first);
+    return known != stored.domain_xml.end() &&
+           known->second == loaded.declarations.domain_xml.at(file.first);
+  });
+  return check_domain_schema(loaded);
+}
+
 }  // namespace clusterd::ctl

@@ -18,4 +18,9 @@ inline constexpr const char* kSkipSchemaHelp = "Do not check domain XML against 
 [[nodiscard]] std::vector<Finding> check_domain_schema(config::LoadedDeclarations& loaded,
                                                        const std::string& schema = kDomainSchema);
 
+// The same for the domains whose XML is not in `stored`. It removes the others from
+// `loaded.domain_files`. The schema takes longer than all other work for a VM.
+[[nodiscard]] std::vector<Finding> check_changed_domains(config::LoadedDeclarations& loaded,
+                                                         const Configuration& stored);
+
 }  // namespace clusterd::ctl

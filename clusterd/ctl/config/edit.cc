@@ -8,6 +8,7 @@
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/temporary_directory.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/vm_batch.h"
 #include "clusterd/model/config/sections.h"
 #include "clusterd/notices/core.h"
@@ -46,7 +47,8 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   // The name of a VM becomes a file name.
   if (edit.kind == "vm" && !is_name(edit.name))
     return reject(options, notice::unknown_vm(edit.name));
-  const auto stored = fetch_configuration(options);
+  const auto stored = edit.kind == "vm" ? fetch_configuration_of(options, {edit.name})
+                                        : fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   const auto& config = std::get<Configuration>(stored);
   auto exported = export_scope(config, scope_to_edit(edit));
@@ -68,9 +70,8 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   text << std::ifstream(path).rdbuf();
   const bool changed = !text.str().empty() && text.str() != files.at(opened);
   const std::string declaration = directory.path() + "/" + yaml;
-  const ApplyMode mode{.origin = config,
-                       .skip_schema = edit.skip_schema,
-                       .allowed_removals = edit.allowed_removals};
+  const ApplyMode mode{
+      .origin = config, .skip_schema = edit.skip_schema, .allowed_removals = edit.allowed_removals};
   const int code = !succeeded ? reject(options, notice::ctl_edit_editor_failed())
                    : !changed ? finish(options, {ReplyCode::done, {notice::ctl_edit_unchanged()}})
                               : finish_apply(options, apply_file(options, declaration, mode));

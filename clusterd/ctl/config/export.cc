@@ -33,9 +33,9 @@ std::optional<ControlReply> follow_moves(const Options& options, Configuration& 
   if (config.storage.size() < 2) return std::nullopt;
   const auto storage = fetch_storage(options);
   if (const auto* failed = std::get_if<ControlReply>(&storage)) return *failed;
-  for (auto& [name, vm] : config.vms.edit_all()) {
-    config::follow_ended_moves(vm, std::get<StorageReport>(storage));
-  }
+  const auto& report = std::get<StorageReport>(storage);
+  if (report.disks.empty()) return std::nullopt;
+  for (auto& [name, vm] : config.vms.edit_all()) config::follow_ended_moves(vm, report);
   return std::nullopt;
 }
 
@@ -60,13 +60,15 @@ int export_to(const Options& options, const std::string& directory,
   if (const Status written = write_new_files(directory, files); !written) {
     return reject(options, notice::ctl_export_failed(written.error().message));
   }
+  files.clear();
   const std::string file = directory + "/cluster.yaml";
   if (version) {
     return finish(options, {ReplyCode::done, {notice::config_export_outdated(*version)}},
                   {{"findings", Json::array()}});
   }
   // Read the files back, so that a problem such as their size shows now and not during a restore.
-  const Json findings = print_findings(Json::array(), config::load_declarations(file, {}), "");
+  const auto loaded = config::reload_declarations({file}, {}, [&] { return &config; });
+  const Json findings = print_findings(Json::array(), loaded, "");
   const ReplyCode code = findings.empty() ? ReplyCode::done : ReplyCode::rejected;
   return finish(options, {code, {notice::ctl_export_done(file, config.vms.size())}},
                 {{"findings", findings}});

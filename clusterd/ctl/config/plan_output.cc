@@ -97,9 +97,8 @@ std::vector<Notice> steps_of(const config::ChangePlan& plan) {
 
 }  // namespace
 
-Json plan_json(const Options& options, const config::ChangePlan& plan, Json review,
-               bool shows_commands) {
-  add_xml_diffs(options, plan.request.upsert, review.at("changes"));
+Json plan_json(const config::ChangePlan& plan, Json review, bool shows_commands) {
+  add_xml_diffs(plan.stored, plan.request.upsert, review.at("changes"));
   if (shows_commands) review["runs_as_root"] = root_commands_json(plan, review.at("changes"));
   for (const Notice& step : steps_of(plan)) review["volumes"].push_back(notice_json(step));
   for (const Json& removal : json_of(plan.moves.removals)) review["removals"].push_back(removal);

@@ -11,8 +11,7 @@ namespace clusterd::ctl {
 
 // Returns the daemon's `review` with what the plan adds to it. A command may contain a password, so
 // the commands that run as root are added only with `shows_commands`.
-[[nodiscard]] Json plan_json(const Options& options, const config::ChangePlan& plan, Json review,
-                             bool shows_commands);
+[[nodiscard]] Json plan_json(const config::ChangePlan& plan, Json review, bool shows_commands);
 
 // Returns the text for a result of plan_json().
 [[nodiscard]] std::string format_plan(const Json& json, const config::ChangePlan& plan,

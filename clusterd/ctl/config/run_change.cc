@@ -3,17 +3,21 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/config/plan_excerpt.h"
 #include "clusterd/config/profile_hardware.h"
 #include "clusterd/config/rollout.h"
 #include "clusterd/ctl/config/adoption.h"
 #include "clusterd/ctl/config/ask_nodes.h"
+#include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/config/plan_output.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/patient_request.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/storage/move_tasks.h"
 #include "clusterd/ctl/storage/parallel_orders.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/model/config/finding_limit.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/change_plan.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -29,28 +33,40 @@ ControlReply send_patiently(const Options& options, const ControlRequest& reques
   return repeat_while_busy(options.timeout, [&] { return send_request(options, request); });
 }
 
-// Replaces `facts` by the reports that `intent` needs. Returns the first reply that has failed.
+// Moves the result of `fetch` to `into`, and repeats it while the daemon is busy.
+template <class T, class Fetch>
+ControlReply fetch_patiently(const Options& options, T& into, const Fetch& fetch) {
+  return repeat_while_busy(options.timeout, [&] {
+    std::variant<T, ControlReply> fetched = fetch(options);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+    into = std::get<T>(std::move(fetched));
+    return ControlReply{};
+  });
+}
+
+// Replaces `facts` by `stored` and the reports that `intent` needs. Returns the first reply that
+// has failed.
 ControlReply fetch_facts(const Options& options, const config::ChangeIntent& intent,
-                         config::ChangeFacts& facts) {
+                         StoredVms stored, config::ChangeFacts& facts) {
   const config::NeededFacts needed = config::facts_needed(intent);
   facts = {};
+  facts.stored = std::move(stored.config);
   ControlReply result;
-  const auto take = [&]<class T>(bool is_needed, T& into, const auto& fetch) {
-    if (!is_needed || result.code != ReplyCode::done) return;
-    result = repeat_while_busy(options.timeout, [&] {
-      std::variant<T, ControlReply> fetched = fetch(options);
-      if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
-      into = std::get<T>(std::move(fetched));
-      return ControlReply{};
-    });
+  const auto take = [&](bool is_needed, auto& into, const auto& fetch) {
+    if (is_needed && result.code == ReplyCode::done) result = fetch_patiently(options, into, fetch);
   };
-  take(true, facts.stored, fetch_configuration);
   take(needed.storage, facts.storage, fetch_storage);
   SnapshotListReport list;
   take(needed.snapshots || config::may_inherit_clone(intent.request.upsert, facts.stored), list,
        [](const Options& with) { return fetch_snapshots(with, ""); });
   facts.snapshots = std::move(list.snapshots);
-  take(needed.status, facts.status, fetch_status);
+  take(needed.status, facts.status, [&](const Options& with) {
+    if (!stored.is_excerpt) return fetch_status(with);
+    auto listed = query_vms(with, {object_names(facts.stored, ConfigSection::vms), ""});
+    // If one has been deleted since, the review shows that these facts are outdated.
+    const auto* failed = std::get_if<ControlReply>(&listed);
+    return failed != nullptr && !is_daemon_unreachable(*failed) ? fetch_status(with) : listed;
+  });
   take(needed.identity, facts.identity, [&](const Options& with) {
     Declarations files = intent.request.upsert;
     // The plan ends with the same errors, before it needs these facts.
@@ -106,7 +122,11 @@ ControlReply roll_out(const Options& options, ParallelOrders& orders, Rollout ro
     } else if (const auto* fetch = std::get_if<Rollout::Fetch>(&step)) {
       back_off(fetch->conflicts);
       config::ChangeFacts facts;
-      const ControlReply reply = fetch_facts(options, rollout.intent(), facts);
+      StoredVms stored;
+      ControlReply reply = fetch_patiently(options, stored.config, fetch_configuration);
+      if (reply.code == ReplyCode::done) {
+        reply = fetch_facts(options, rollout.intent(), std::move(stored), facts);
+      }
       reply.code == ReplyCode::done ? rollout.on_facts(std::move(facts))
                                     : rollout.on_failure(reply);
     }
@@ -120,9 +140,13 @@ ControlReply roll_out(const Options& options, ParallelOrders& orders, Rollout ro
 
 class ChangeRun {
  public:
-  ChangeRun(const Options& options, config::ChangeIntent intent,
-            const config::LoadedDeclarations& loaded, const ApplyMode& mode)
-      : options_(options), intent_(std::move(intent)), loaded_(loaded), mode_(mode) {}
+  ChangeRun(const Options& options, config::ChangeIntent intent, config::LoadedDeclarations loaded,
+            const ApplyMode& mode, std::optional<Configuration> stored)
+      : options_(options),
+        intent_(std::move(intent)),
+        loaded_(std::move(loaded)),
+        mode_(mode),
+        prefetched_(std::move(stored)) {}
 
   ApplyResult run() {
     const ControlReply planned = make_plan();
@@ -135,7 +159,7 @@ class ChangeRun {
     if (plan_.stage == PlanStage::conflict) return {{ReplyCode::rejected, plan_.rejection}};
 
     review_["findings"] = findings;
-    ApplyResult result{{}, plan_json(options_, plan_, review_, mode_.dry_run)};
+    ApplyResult result{{}, plan_json(plan_, review_, mode_.dry_run)};
     result.differs = config::shows_difference(plan_, *facts_.review);
     for (const Removal& removal : plan_.removals) result.removals.insert(removal.name);
     if (!options_.json && !mode_.hides_plan) {
@@ -160,17 +184,49 @@ class ChangeRun {
   ControlReply make_plan() {
     for (unsigned conflicts = 0; conflicts <= config::kMaxVersionConflicts; ++conflicts) {
       back_off(conflicts);
-      plan_ = {.findings = intent_.findings};
       review_ = Json::object();
-      ControlReply reply = fetch_facts(options_, intent_, facts_);
+      ControlReply reply = draft(config::vms_to_plan_with(intent_));
+      if (reply.code == ReplyCode::done && needs_other_vms_) reply = draft({});
       if (reply.code == ReplyCode::done) reply = answer_questions();
       if (reply.code != ReplyCode::done || plan_.stage != PlanStage::outdated) return reply;
     }
     return {ReplyCode::rejected, {notice::ctl_edit_conflict()}};
   }
 
-  ControlReply answer_questions() {
+  // Fetches the facts and makes the first plan. With `vms`, it tries an excerpt that has these.
+  ControlReply draft(const std::vector<std::string>& vms) {
+    StoredVms stored;
+    ControlReply reply;
+    if (prefetched_) {
+      stored.config = *std::exchange(prefetched_, std::nullopt);
+    } else {
+      reply = fetch_patiently(options_, stored,
+                              [&](const Options& with) { return fetch_stored_vms(with, vms); });
+    }
+    check_schema(stored.config);
+    plan_ = {.findings = intent_.findings};
+    const bool is_excerpt = stored.is_excerpt;
+    needs_other_vms_ = is_excerpt && !config::changes_only_vms_of(stored.config, intent_);
+    if (reply.code != ReplyCode::done || needs_other_vms_) return reply;
+    reply = fetch_facts(options_, intent_, std::move(stored), facts_);
+    if (reply.code != ReplyCode::done) return reply;
     plan_ = config::plan_change(intent_, facts_);
+    needs_other_vms_ = is_excerpt && !config::is_independent_of_other_vms(plan_, intent_);
+    return reply;
+  }
+
+  // Only the first call has an effect.
+  void check_schema(const Configuration& stored) {
+    if (mode_.skip_schema) return;
+    loaded_.declarations.domain_xml = intent_.request.upsert.domain_xml;
+    for (Finding& warning : check_changed_domains(loaded_, stored)) {
+      intent_.findings.push_back(std::move(warning));
+    }
+    loaded_.domain_files.clear();
+    intent_.is_partial = intent_.is_partial || !loaded_.errors.empty();
+  }
+
+  ControlReply answer_questions() {
     if (!mode_.dry_run && !intent_.is_partial &&
         ask_about_identities(options_, plan_.identities.questions, intent_.identity)) {
       plan_ = config::plan_change(intent_, facts_);
@@ -215,18 +271,21 @@ class ChangeRun {
 
   const Options& options_;
   config::ChangeIntent intent_;
-  const config::LoadedDeclarations& loaded_;
+  config::LoadedDeclarations loaded_;
   const ApplyMode& mode_;
+  std::optional<Configuration> prefetched_;
   config::ChangeFacts facts_;
   config::ChangePlan plan_;
-  Json review_;  // as the daemon has sent it, for --json
+  bool needs_other_vms_ = false;  // `plan_` is void, because `facts_` had only an excerpt
+  Json review_;                   // as the daemon has sent it, for --json
 };
 
 }  // namespace
 
 ApplyResult run_change(const Options& options, config::ChangeIntent intent,
-                       const config::LoadedDeclarations& loaded, const ApplyMode& mode) {
-  return ChangeRun(options, std::move(intent), loaded, mode).run();
+                       config::LoadedDeclarations loaded, const ApplyMode& mode,
+                       std::optional<Configuration> stored) {
+  return ChangeRun(options, std::move(intent), std::move(loaded), mode, std::move(stored)).run();
 }
 
 }  // namespace clusterd::ctl

@@ -9,9 +9,11 @@
 namespace clusterd::ctl {
 
 // Prints all errors at once, or else the plan. Unless it is a dry run, it then asks about the
-// removals and applies the change. `loaded` has the errors and the positions in the files.
+// removals and applies the change. `loaded` has the errors and the positions in the files. Its
+// domain files are checked against libvirt's schema, unless the cluster has the same XML already.
+// `stored` is the whole configuration, if the caller has just fetched it.
 [[nodiscard]] ApplyResult run_change(const Options& options, config::ChangeIntent intent,
-                                     const config::LoadedDeclarations& loaded,
-                                     const ApplyMode& mode);
+                                     config::LoadedDeclarations loaded, const ApplyMode& mode,
+                                     std::optional<Configuration> stored = std::nullopt);
 
 }  // namespace clusterd::ctl

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/codec/json_report.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 
@@ -11,6 +12,11 @@ namespace clusterd::ctl {
 std::optional<ControlReply> check_known_names(const Options& options, const std::string& vm,
                                               const std::string& node) {
   if (vm.empty() && node.empty()) return std::nullopt;
+  if (node.empty()) {
+    const ControlReply listed = send_request(options, GetVms{vm, ""});
+    if (listed.code == ReplyCode::done) return std::nullopt;
+    if (is_daemon_unreachable(listed)) return listed;
+  }
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
   const auto& status = std::get<StatusReport>(fetched);

@@ -65,6 +65,7 @@ class VmTranslator {
     if (!errors.empty()) return;
     translate_mirrors();
     join_colocated();
+    for (const auto& [id, vm] : vms_) vms_together_[together_.at(id)].push_back(id);
     for (auto& [id, vm] : vms_) {
       std::set<std::string> visited{id};
       collect_needs(id, id, visited);
@@ -186,11 +187,8 @@ class VmTranslator {
 
   // Returns the VMs that must run on the node of this resource.
   Ids vms_with(const std::string& id) const {
-    Ids found;
-    for (const auto& [vm, imported] : vms_) {
-      if (together_.at(vm) == together_.at(id)) found.push_back(vm);
-    }
-    return found;
+    const auto found = vms_together_.find(together_.at(id));
+    return found == vms_together_.end() ? Ids() : found->second;
   }
 
   void translate_colocation(const CibRelation& rule) {
@@ -411,6 +409,7 @@ class VmTranslator {
   std::map<std::string, std::string> resources_;  // the declared names
   std::map<std::string, DesiredState> states_;
   std::map<std::string, std::string> together_;
+  std::map<std::string, Ids> vms_together_;  // by the values of together_
 };
 
 }  // namespace

@@ -2,6 +2,7 @@
 // may send. It reads no domain XML, key or password file.
 #include "clusterd/ctl/status/node_bundle.h"
 
+#include <malloc.h>
 #include <sys/utsname.h>
 
 #include <cerrno>
@@ -45,7 +46,7 @@ RedactedRecording read_redacted_recording(std::string_view product) {
   if (!listed) {
     return {.problems = {notice::ctl_bundle_part_failed(kRecordingFolder, listed.error().message)}};
   }
-  std::map<std::string, std::string> segments;
+  std::map<std::string, CompressedText> segments;
   std::vector<Notice> problems;
   std::uint64_t size = 0;
   for (const std::string& name :
@@ -60,7 +61,7 @@ RedactedRecording read_redacted_recording(std::string_view product) {
       problems.push_back(notice::ctl_bundle_recording_too_large(file, Bytes{kMaxBundledRecording}));
       break;
     }
-    segments[file] = *std::move(bytes).value();
+    segments.emplace(file, *bytes.value());
   }
   RedactedRecording recording = redact_recording(segments, product);
   recording.problems.insert(recording.problems.end(), problems.begin(), problems.end());
@@ -74,8 +75,8 @@ Result<RedactedRecording> fetch_redacted_recording(Duration timeout) {
   const auto ran =
       run_tool({kOwnProgram, kRecordingCall}, timeout, ToolStderr::captured, {file.get()});
   if (!ran) return ran.error();
-  const auto recording = from_bytes<RedactedRecording>(end_of_file(file, SIZE_MAX));
-  if (ran.value().succeeded && recording) return *recording;
+  auto recording = from_bytes<RedactedRecording>(end_of_file(file, SIZE_MAX));
+  if (ran.value().succeeded && recording) return std::move(*recording);
   return Error{last_lines(ran.value().output, 512)}.in("the removal of its secrets has failed");
 }
 
@@ -168,11 +169,11 @@ NodeBundle collect_local_bundle(const Options& options) {
     bundle.problems.push_back(
         notice::ctl_bundle_part_failed(kRecordingFolder, fetched.error().message));
   }
-  const RedactedRecording recording = fetched ? std::move(fetched).value() : RedactedRecording{};
+  RedactedRecording recording = fetched ? std::move(fetched).value() : RedactedRecording{};
   bundle.problems.insert(bundle.problems.end(), recording.problems.begin(),
                          recording.problems.end());
   if (recording.segments.empty()) bundle.problems.push_back(notice::ctl_bundle_secrets_unknown());
-  for (const auto& [file, bytes] : recording.segments) bundle.files[file] = bytes;
+  bundle.files = std::move(recording.segments);
   const KnownSecrets secrets(recording.secrets);
   for (const auto& [file, text] : texts)
     bundle.files[file] = hide_digests_in(secrets.hide_in(text));
@@ -235,6 +236,9 @@ std::optional<int> serve_bundle_call(const std::vector<std::string>& arguments,
     return 0;
   }
   if (arguments.size() != 1 || arguments[0] != kRecordingCall) return std::nullopt;
+  // By default, glibc raises this to the largest freed block, and checkpoints then fragment the
+  // heap.
+  ::mallopt(M_MMAP_THRESHOLD, 1 << 20);
   if (write_fully(kRecordingDescriptor, 0, to_bytes(read_redacted_recording(product)))) return 0;
   print_error(system_error("The result cannot be written", errno).message);
   return exit_code(ReplyCode::rejected);

@@ -6,12 +6,25 @@
 #include <memory>
 
 #include "clusterd/base/result.h"
+#include "clusterd/base/serialize.h"
 #include "clusterd/ctl/status/redactor.h"
 #include "clusterd/engine/controller.h"
+#include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
+
+// A checkpoint begins with the StepContext (decode_components()), and that with the NodeIdentity.
+Incarnation incarnation_in(std::string_view checkpoint) {
+  std::string context;
+  Reader outer(checkpoint, Layout::sized);
+  outer.read(context);
+  NodeIdentity self;
+  Reader inner(context, Layout::sized);
+  inner.read(self);
+  return self.incarnation;
+}
 
 class SegmentRedactor {
  public:
@@ -19,7 +32,7 @@ class SegmentRedactor {
       : redactor_(redactor), problems_(problems) {}
 
   // Returns the redacted segment, or nullopt after it has added a problem.
-  std::optional<std::string> redact(const std::string& file, const Segment& segment);
+  std::optional<std::string> redact(const std::string& file, const LazySegment& segment);
 
  private:
   struct Inputs {
@@ -34,7 +47,7 @@ class SegmentRedactor {
   bool continues_at(const RecordingHead& head);
   bool restore(const std::string& checkpoint);
   Outcome step(const RecordedStep& recorded, const RecordedEvent& redacted);
-  Result<std::string> encode(const std::string& file, const Segment& segment);
+  Result<std::string> encode(const std::string& file, const LazySegment& segment);
 
   Redactor& redactor_;
   std::vector<Notice>& problems_;
@@ -50,13 +63,18 @@ class SegmentRedactor {
 bool SegmentRedactor::continues_at(const RecordingHead& head) {
   const auto postponed = std::exchange(postponed_, std::nullopt);
   if (!original_ || head.steps != steps_) return false;
-  const auto recorded = Controller::restore(head.checkpoint);
-  if (!recorded || recorded->self().incarnation != original_->self().incarnation) return false;
+  if (incarnation_in(head.checkpoint) != original_->self().incarnation) return false;
   if (postponed) step({postponed->original, std::nullopt}, postponed->redacted);
-  return original_->checkpoint() == recorded->checkpoint();
+  // A third controller would take as much memory as each of the others.
+  const std::string reached = original_->checkpoint();
+  if (reached == head.checkpoint) return true;
+  const auto recorded = Controller::restore(head.checkpoint);
+  return recorded && recorded->checkpoint() == reached;
 }
 
 bool SegmentRedactor::restore(const std::string& checkpoint) {
+  original_.reset();
+  redacted_.reset();
   original_ = Controller::restore(checkpoint);
   if (!original_) return false;
   redactor_.learn_state(original_->state(), {original_->self().node, original_->self().boot});
@@ -84,24 +102,26 @@ SegmentRedactor::Outcome SegmentRedactor::step(const RecordedStep& recorded,
   return {effects.empty() ? std::nullopt : std::optional(digest)};
 }
 
-Result<std::string> SegmentRedactor::encode(const std::string& file, const Segment& segment) {
-  const RecordingHead& head = segment.head;
-  if (!continues_at(head) && !restore(head.checkpoint)) {
+Result<std::string> SegmentRedactor::encode(const std::string& file, const LazySegment& segment) {
+  SegmentWriter writer;
+  std::string bytes;
+  if (RecordingHead head = segment.head(); continues_at(head) || restore(head.checkpoint)) {
+    steps_ = head.steps + segment.steps();
+    head.checkpoint = redacted_->checkpoint();
+    bytes = writer.begin(head);
+  } else {
     return Error{"its checkpoint does not decode"};
   }
-  steps_ = head.steps + segment.steps.size();
-  SegmentWriter writer;
-  std::string bytes = writer.begin({head.product, head.steps, redacted_->checkpoint()});
   if (bytes.empty()) return Error{"its checkpoint is too large"};
   bool has_differed = false;
-  for (std::size_t number = 1; number <= segment.steps.size(); ++number) {
-    const RecordedStep& recorded = segment.steps[number - 1];
+  for (std::size_t number = 1; number <= segment.steps(); ++number) {
+    RecordedStep recorded = segment.step(number - 1);
     auto redacted = redactor_.redact(recorded.input);
     const std::string frame = redacted ? writer.add(*redacted) : "";
     if (frame.empty()) return Error{"an event cannot be encoded without its secrets"};
     bytes += frame;
-    if (number == segment.steps.size() && !recorded.effects) {
-      postponed_ = Inputs{recorded.input, std::move(*redacted)};
+    if (number == segment.steps() && !recorded.effects) {
+      postponed_ = Inputs{std::move(recorded.input), std::move(*redacted)};
       break;
     }
     const Outcome outcome = step(recorded, *redacted);
@@ -114,7 +134,7 @@ Result<std::string> SegmentRedactor::encode(const std::string& file, const Segme
 }
 
 std::optional<std::string> SegmentRedactor::redact(const std::string& file,
-                                                   const Segment& segment) {
+                                                   const LazySegment& segment) {
   auto bytes = encode(file, segment);
   if (bytes && !redactor_.has_secret(bytes.value())) return std::move(bytes).value();
   problems_.push_back(bytes ? notice::ctl_bundle_secret_remains(file)
@@ -124,20 +144,21 @@ std::optional<std::string> SegmentRedactor::redact(const std::string& file,
 }
 
 RedactedRecording redact_segments(Redactor& redactor,
-                                  const std::map<std::string, std::string>& segments,
+                                  const std::map<std::string, CompressedText>& segments,
                                   std::string_view product) {
   RedactedRecording result;
   SegmentRedactor segment_redactor(redactor, result.problems);
-  for (const auto& [file, bytes] : segments) {
-    const auto parsed = parse_segment(bytes);
-    const auto* segment = std::get_if<Segment>(&parsed);
+  for (const auto& [file, compressed] : segments) {
+    const std::string bytes = compressed.text();
+    const auto parsed = LazySegment::parse(bytes);
+    const auto* segment = std::get_if<LazySegment>(&parsed);
     if (segment == nullptr) {
       result.problems.push_back(
           notice::ctl_bundle_part_failed(file, std::get<std::string>(parsed)));
-    } else if (segment->head.product != product) {
-      result.problems.push_back(notice::ctl_bundle_other_version(file, segment->head.product));
+    } else if (const std::string recorder = segment->head().product; recorder != product) {
+      result.problems.push_back(notice::ctl_bundle_other_version(file, recorder));
     } else if (auto redacted = segment_redactor.redact(file, *segment)) {
-      result.segments[file] = std::move(*redacted);
+      result.segments.emplace(file, *redacted);
     }
   }
   return result;
@@ -145,13 +166,13 @@ RedactedRecording redact_segments(Redactor& redactor,
 
 }  // namespace
 
-RedactedRecording redact_recording(const std::map<std::string, std::string>& segments,
+RedactedRecording redact_recording(const std::map<std::string, CompressedText>& segments,
                                    std::string_view product) {
-  // Each segment is parsed again for each pass, because it is much larger in memory than on disk.
   Redactor redactor;
-  for (const auto& [file, bytes] : segments) {
-    const auto parsed = parse_segment(bytes);
-    if (const auto* segment = std::get_if<Segment>(&parsed)) redactor.learn(*segment);
+  for (const auto& [file, compressed] : segments) {
+    const std::string bytes = compressed.text();
+    const auto parsed = LazySegment::parse(bytes);
+    if (const auto* segment = std::get_if<LazySegment>(&parsed)) redactor.learn(*segment);
   }
   std::set<std::string> secrets = redactor.finish_learning();
   RedactedRecording result = redact_segments(redactor, segments, product);
@@ -159,6 +180,7 @@ RedactedRecording redact_recording(const std::map<std::string, std::string>& seg
   // change is undone. The first pass has learned its true replacement.
   const auto differs = [](const Notice& one) { return one == notice::ctl_bundle_replay_differs; };
   if (std::ranges::any_of(result.problems, differs)) {
+    result.segments.clear();
     result = redact_segments(redactor, segments, product);
   }
   result.secrets = std::move(secrets);

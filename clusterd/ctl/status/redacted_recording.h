@@ -8,13 +8,14 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/compressed_text.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 
 namespace clusterd::ctl {
 
 struct RedactedRecording {
-  std::map<std::string, std::string> segments;  // by file name
+  std::map<std::string, CompressedText> segments;  // by file name
   std::vector<Notice> problems;
   std::set<std::string> secrets;  // those found, for KnownSecrets
 
@@ -26,7 +27,7 @@ struct RedactedRecording {
 // contain a secret. A step of the result replays as equal only if the original step does, and if
 // both make the same decisions. Runs the engine, which asserts its invariants, on every step that
 // the daemon has survived.
-[[nodiscard]] RedactedRecording redact_recording(const std::map<std::string, std::string>& segments,
-                                                 std::string_view product);
+[[nodiscard]] RedactedRecording redact_recording(
+    const std::map<std::string, CompressedText>& segments, std::string_view product);
 
 }  // namespace clusterd::ctl

@@ -327,13 +327,14 @@ class Redactor::Sink : public SizedSink {
   bool learns_states_ = false;
 };
 
-void Redactor::learn(const Segment& segment) {
+void Redactor::learn(const LazySegment& segment) {
   if (const auto components = std::make_unique<Components>();
-      decode_components(segment.head.checkpoint, *components)) {
+      decode_components(segment.head().checkpoint, *components)) {
     Sink sink(*this);
     write(sink, *components);
   }
-  for (const RecordedStep& step : segment.steps) {
+  for (std::size_t index = 0; index < segment.steps(); ++index) {
+    const RecordedStep step = segment.step(index);
     Sink sink(*this);
     write(sink, step.input);
   }

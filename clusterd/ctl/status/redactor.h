@@ -20,7 +20,7 @@ namespace clusterd::ctl {
 class Redactor {
  public:
   // Collects the secrets of a segment. Call it for all segments before finish_learning().
-  void learn(const Segment& segment);
+  void learn(const LazySegment& segment);
   // Returns the secrets that no text may contain. From now on they are hidden wherever they occur.
   [[nodiscard]] std::set<std::string> finish_learning();
   // Learns the digests that the engine of `host` derives from the state. Call it before

@@ -14,6 +14,7 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/mirror/mirror_output.h"
 #include "clusterd/ctl/site/site_status.h"
 #include "clusterd/ctl/status/alarm_text.h"
@@ -291,7 +292,9 @@ std::string format_explanation(const Json& json) {
 int get_selected(const Options& options, const std::string& section, const NameSelection& selection,
                  bool yaml) {
   const Selectable kind = section == "vms" ? Selectable::vms : Selectable::nodes;
-  auto selected = query_selected(options, kind, selection);
+  const bool shows_cluster = kind == Selectable::nodes || (options.json && !yaml);
+  auto selected =
+      shows_cluster ? query_selected(options, kind, selection) : query_vms(options, selection);
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const auto& status = std::get<StatusReport>(selected);
   const config::ExportScope scope{section, selected_names(status, kind)};

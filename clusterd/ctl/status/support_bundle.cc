@@ -67,8 +67,9 @@ Status pack_bundles(const Options& options, const NodeBundles& bundles,
 ControlReply fill_support_bundle(const Options& options, const Descriptor& archive, bool is_local) {
   auto first = collect_node_bundle(options);
   if (const auto* cause = std::get_if<Notice>(&first)) return {ReplyCode::unavailable, {*cause}};
-  const NodeBundle& own = std::get<NodeBundle>(first);
-  NodeBundles bundles{{own.name, own}};
+  NodeBundles bundles;
+  NodeBundle& own = bundles[std::get<NodeBundle>(first).name];
+  own = std::get<NodeBundle>(std::move(first));
   ControlReply result;
   if (!is_local) collect_other_bundles(options, own.nodes, bundles, result.notices);
   for (const auto& [node, bundle] : bundles) {

@@ -11,6 +11,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/notices/task_title.h"
 #include "clusterd/notices/tasks.h"
 
 namespace clusterd::ctl {
@@ -40,8 +41,9 @@ std::string format_task_list(const std::vector<TaskReport>& tasks, bool all) {
   for (const TaskReport& report : tasks) {
     const Task& task = report.task;
     if (task.ended && ++ended > kEnded && !all) continue;
-    table.add({task.id.str(), text_of(task.kind), task.subject, format_task_state(task),
-               or_dash(report.node), format_time(task.since), format_task_progress(report)});
+    table.add({task.id.str(), task_title(yaml_value(task.kind)), task.subject,
+               format_task_state(task), or_dash(report.node), format_time(task.since),
+               format_task_progress(report)});
   }
   std::string text = table.empty() ? "No tasks\n" : table.str();
   if (ended > kEnded && !all) {
@@ -56,7 +58,7 @@ std::string format_task(const TaskReport& report) {
   const auto add = [&](const char* label, const std::string& value) {
     if (!value.empty() && value != "-") table.add({label, value});
   };
-  add("Kind:", text_of(task.kind));
+  add("Kind:", task_title(yaml_value(task.kind)));
   add("Subject:", task.subject);
   add("State:", format_task_state(task));
   add("Node:", report.node);

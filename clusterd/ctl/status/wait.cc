@@ -6,6 +6,7 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/mirror/mirror_commands.h"
 #include "clusterd/notices/ctl_operator.h"
 
@@ -13,6 +14,7 @@ namespace clusterd::ctl {
 namespace {
 
 constexpr Duration kWaitPollInterval{500};
+constexpr Duration kShortestAttempt = 4 * kWaitPollInterval;
 
 // While the daemon of a node is down, the status has only the last known state of its VMs.
 bool is_only_last_known(const StatusReport& status, const VmReport& vm) {
@@ -23,10 +25,9 @@ bool is_only_last_known(const StatusReport& status, const VmReport& vm) {
   });
 }
 
-// Returns one notice for each reason why the condition is not known to hold.
+// Returns one notice for each object that does not meet the condition.
 std::vector<Notice> unmet_conditions(const StatusReport& status, Selectable kind,
                                      const std::string& condition) {
-  if (!status.synced || !status.quorate) return {notice::ctl_wait_state_outdated()};
   std::vector<Notice> unmet;
   const auto check = [&](const auto& object, std::string_view state) {
     if (state == condition) return;
@@ -72,8 +73,8 @@ ControlReply poll_until(const Options& options, const std::string& condition,
   const auto deadline = Clock::now() + options.timeout;
   ProgressBar bar(options);
   for (Options attempt = options;; std::this_thread::sleep_for(kWaitPollInterval)) {
-    attempt.timeout = std::max(std::chrono::duration_cast<Duration>(deadline - Clock::now()),
-                               4 * kWaitPollInterval);
+    attempt.timeout =
+        std::max(std::chrono::duration_cast<Duration>(deadline - Clock::now()), kShortestAttempt);
     const WaitResult checked = check(attempt);
     ControlReply result{ReplyCode::rejected};
     if (const auto* reply = std::get_if<ControlReply>(&checked)) {
@@ -92,6 +93,17 @@ ControlReply poll_until(const Options& options, const std::string& condition,
 ControlReply wait_for_state(const Options& options, Selectable kind, NameSelection selection,
                             const std::string& condition) {
   return poll_until(options, condition, [&](const Options& attempt) -> WaitResult {
+    // The reports of the VMs show cheaply that the wait goes on. The whole status must confirm
+    // success, a state that depends on the node's, and the cause of a timeout.
+    if (kind == Selectable::vms && condition != name_of(VmStatus::unknown) &&
+        attempt.timeout > kShortestAttempt) {
+      const auto listed = query_vms(attempt, selection);
+      if (const auto* failed = std::get_if<ControlReply>(&listed)) return *failed;
+      const auto& vms = std::get<StatusReport>(listed);
+      if (!vms.vms.empty()) selection = {selected_names(vms, kind), ""};
+      auto unmet = unmet_conditions(vms, kind, condition);
+      if (vms.synced && !unmet.empty()) return unmet;
+    }
     const auto selected = query_selected(attempt, kind, selection);
     if (const auto* failed = std::get_if<ControlReply>(&selected)) return *failed;
     const auto& status = std::get<StatusReport>(selected);
@@ -101,6 +113,9 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
     }
     // A VM that leaves its node must not drop out of the selection and so count as done.
     selection = {names, ""};
+    if (!status.synced || !status.quorate) {
+      return std::vector<Notice>{notice::ctl_wait_state_outdated()};
+    }
     if (auto unmet = unmet_conditions(status, kind, condition); !unmet.empty()) return unmet;
     return ControlReply{ReplyCode::done, {notice::ctl_wait_done(names, condition)}};
   });

@@ -16,6 +16,7 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/config/adoption.h"
 #include "clusterd/ctl/core/progress_bar.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/domain/generated_domain.h"
@@ -117,7 +118,7 @@ class Cloning {
   ApplyResult run() {
     const std::string& name = given_.clone.name;
     if (!is_name(name)) return {{ReplyCode::usage, {notice::create_invalid_name(name)}}};
-    auto stored = fetch_configuration(options_);
+    auto stored = fetch_configuration_of(options_, {given_.source});
     if (const auto* failed = std::get_if<ControlReply>(&stored)) return {*failed};
     config_ = std::get<Configuration>(std::move(stored));
     if (!config_.vms.contains(given_.source)) return rejected(notice::unknown_vm(given_.source));
@@ -183,7 +184,7 @@ class Cloning {
   }
 
   std::optional<ControlReply> find_whether_started() {
-    const auto fetched = fetch_status(options_);
+    const auto fetched = query_vms(options_, {{given_.source}, ""});
     if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
     never_started_ = std::ranges::any_of(std::get<StatusReport>(fetched).vms, [&](const auto& vm) {
       return vm.name == given_.source && vm.never_started;

@@ -6,6 +6,7 @@
 
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/viewer.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/libvirt_uri.h"
@@ -30,7 +31,7 @@ std::optional<std::string> local_uri_of_domain(const Options& options, const std
 namespace {
 
 int open_console(const Options& options, const std::string& name, bool force) {
-  const auto selected = query_selected(options, Selectable::vms, {{name}, ""});
+  const auto selected = query_vms(options, {{name}, ""});
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const VmReport& vm = std::get<StatusReport>(selected).vms.at(0);
   const std::string& node = vm.node;
@@ -41,7 +42,7 @@ int open_console(const Options& options, const std::string& name, bool force) {
   if (::geteuid() != 0) print_error(render(notice::console_serial_needs_libvirt()));
   auto uri = local_uri_of_domain(options, vm.uuid);
   if (!uri) {
-    const auto stored = fetch_configuration(options);
+    const auto stored = fetch_configuration_of(options, {name});
     if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
     const auto& config = std::get<Configuration>(stored);
     const auto declared = config.nodes.find(node);

@@ -17,6 +17,7 @@
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/ctl/core/session.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/profiles.h"
@@ -191,7 +192,7 @@ void wait_for_first_start(const Options& options, const std::string& name, Contr
     reply.notices.insert(reply.notices.end(), later.notices.begin(), later.notices.end());
   };
   const NameSelection selection{{name}, ""};
-  auto selected = query_selected(options, Selectable::vms, selection);
+  auto selected = query_vms(options, selection);
   const auto* status = std::get_if<StatusReport>(&selected);
   if (status != nullptr && status->vms.at(0).desired != DesiredState::running) return;
   add(wait_for_state(options, Selectable::vms, selection, "running"));

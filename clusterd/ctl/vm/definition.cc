@@ -1,6 +1,6 @@
 #include "clusterd/ctl/vm/definition.h"
 
-#include "clusterd/base/serialize.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/notices/ctl.h"
@@ -38,12 +38,11 @@ Command domain_command(const char* command, const char* help, DomainOutput outpu
 }  // namespace
 
 std::variant<VmXml, ControlReply> fetch_vm_xml(const Options& options, const std::string& name) {
-  const ControlReply reply = send_request(options, ExportDomain{name});
-  if (reply.code != ReplyCode::done) return reply;
-  const auto exported = from_bytes<ExportedDomain>(reply.payload);
-  if (!exported) return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
-  const auto changed = domain::apply_changes(exported->declared, exported->changes);
-  if (changed) return VmXml{exported->declared, changed.value()};
+  const auto fetched = fetch_vm_export(options, name);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const ExportedDomain& exported = std::get<VmExport>(fetched).domain;
+  const auto changed = domain::apply_changes(exported.declared, exported.changes);
+  if (changed) return VmXml{exported.declared, changed.value()};
   return ControlReply{ReplyCode::rejected,
                       {notice::ctl_vm_export_failed(name, changed.error().message)}};
 }

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/notices/captures.h"
 #include "clusterd/os/pause_lock.h"
 
@@ -32,7 +33,7 @@ int run_with_lock(const Options& options, const Descriptor& lock,
 
 int pause_captures(const Options& options, const std::string& name, Duration limit,
                    const std::vector<std::string>& program) {
-  const auto selected = query_selected(options, Selectable::vms, {{name}, ""});
+  const auto selected = query_vms(options, {{name}, ""});
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const VmReport& vm = std::get<StatusReport>(selected).vms.at(0);
   if (!vm.node.empty() && !local_uri_of_domain(options, vm.uuid)) {

@@ -4,6 +4,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/config/find_renames.h"
 #include "clusterd/ctl/config/apply.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/renames.h"
 #include "clusterd/notices/vm_create.h"
@@ -20,7 +21,7 @@ struct RenameArguments {
 int rename_stored_vm(const Options& options, const RenameArguments& given) {
   const auto& [from, to, dry_run] = given;
   if (!is_name(to)) return finish(options, {ReplyCode::usage, {notice::create_invalid_name(to)}});
-  const auto stored = fetch_configuration(options);
+  const auto stored = fetch_configuration_of(options, {from, to});
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   const auto& config = std::get<Configuration>(stored);
   if (!config.vms.contains(from)) return reject(options, notice::unknown_vm(from));

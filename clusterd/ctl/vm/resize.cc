@@ -4,6 +4,7 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/temporary_directory.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/mirror_queries.h"
@@ -104,7 +105,12 @@ class Resizing {
 // Returns what the running guest still lacks, once that is only what needs a restart.
 ControlReply await_live_changes(const Options& options, const std::string& vm) {
   return poll_until(options, "resized", [&](const Options& polling) -> WaitResult {
-    const auto selected = query_selected(polling, Selectable::vms, {{vm}, ""});
+    auto selected = query_vms(polling, {{vm}, ""});
+    // Only the whole status has the codes of the notices.
+    if (const auto* status = std::get_if<StatusReport>(&selected);
+        options.json && status != nullptr && !status->vms.at(0).definition.pending.empty()) {
+      selected = query_selected(polling, Selectable::vms, {{vm}, ""});
+    }
     if (const auto* failed = std::get_if<ControlReply>(&selected)) return *failed;
     std::vector<Notice> open;
     ControlReply later;
@@ -122,11 +128,12 @@ int resize_vm(const Options& options, const ResizeArguments& given) {
   if (given.memory.empty() && !given.vcpus && given.disks.empty()) {
     return finish(options, {ReplyCode::usage, {notice::resize_needs_size()}});
   }
-  auto stored = fetch_configuration(options);
+  auto stored = fetch_configuration_of(options, {given.vm});
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   auto& config = std::get<Configuration>(stored);
   if (!config.vms.contains(given.vm)) return reject(options, notice::unknown_vm(given.vm));
-  const auto storage = fetch_storage(options);
+  std::variant<StorageReport, ControlReply> storage;
+  if (!given.disks.empty()) storage = fetch_storage(options);
   if (const auto* failed = std::get_if<ControlReply>(&storage)) return finish(options, *failed);
   Resizing resizing(config, std::get<StorageReport>(storage), given.vm);
   if (const auto problem = resizing.apply(given)) return reject(options, *problem);

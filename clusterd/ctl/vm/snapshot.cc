@@ -11,6 +11,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/ctl/vm/vm_batch.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl.h"
@@ -101,7 +102,7 @@ std::variant<SnapshotReport, ControlReply> fetch_named_snapshot(const Options& o
 // Waits until the VM runs again, unless it is meant to stay stopped.
 void await_reverted_vm(const Options& options, ControlReply& reply) {
   const NameSelection selection{{given_snapshot.request.vm}, ""};
-  const auto selected = query_selected(options, Selectable::vms, selection);
+  const auto selected = query_vms(options, selection);
   const auto* status = std::get_if<StatusReport>(&selected);
   if (status != nullptr && status->vms.at(0).desired != DesiredState::running) return;
   const ControlReply started = wait_for_state(options, Selectable::vms, selection, "running");

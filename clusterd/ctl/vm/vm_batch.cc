@@ -6,6 +6,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/vm_queries.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -146,7 +147,7 @@ int run_for_vms(const Options& options, const Command& command,
     return finish(options, {ReplyCode::usage, {*problem}});
   }
   if (selector.empty()) return run(options);
-  const auto selected = query_selected(options, Selectable::vms, batch_selection);
+  const auto selected = query_vms(options, batch_selection);
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const auto& status = std::get<StatusReport>(selected);
   const std::set<std::string> names = selected_names(status, Selectable::vms);
@@ -182,7 +183,7 @@ int command_vms(const Options& options, VmCommand request, const NameSelection& 
   if (request.kind == Kind::start && !request.to.empty()) {
     return finish(options, {ReplyCode::usage, {notice::ctl_batch_confirmation()}});
   }
-  const auto selected = query_selected(options, Selectable::vms, selection);
+  const auto selected = query_vms(options, selection);
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const bool skips_unmanaged =
       selection.names.empty() && request.kind != Kind::manage && request.kind != Kind::unmanage;

@@ -59,7 +59,8 @@ std::string shortened_vms(const StatusReport& status) {
 
 std::optional<ControlReply> check_filter(const StatusReport& status, const VmFilter& filter) {
   const std::vector<std::string> nodes = names_in(status.nodes);
-  if (!filter.node.empty() && std::ranges::find(nodes, filter.node) == nodes.end()) {
+  const std::string node = resolve_typed_name(filter.node, status.nodes);
+  if (!filter.node.empty() && std::ranges::find(nodes, node) == nodes.end()) {
     return ControlReply{ReplyCode::usage, {notice::unknown_node(filter.node, nodes)}};
   }
   if (!filter.name.empty() && matching_vms(status, {.name = filter.name}).empty()) {

@@ -8,9 +8,9 @@
 
 namespace clusterd::ctl {
 
-// Adds "vm" and "diff" to each of a review's `changes` that replaces the XML of a VM. Requests the
-// stored XML only if there is such a change, and adds nothing if the user may not read it.
-void add_xml_diffs(const Options& options, const Declarations& applied, Json& changes);
+// Adds "vm" and "diff" to each of a review's `changes` that replaces the XML of a VM. `stored`
+// has the new names of the VMs that the change renames.
+void add_xml_diffs(const Configuration& stored, const Declarations& applied, Json& changes);
 
 // Returns the lines for a change that has a "diff", including when the change takes effect.
 [[nodiscard]] std::string format_xml_change(const Json& change);

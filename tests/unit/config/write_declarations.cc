@@ -250,6 +250,37 @@ TEST_CASE("export: the example configuration loads back unchanged") {
   expect_same_after_export(config);
 }
 
+TEST_CASE("export: a reload gives the same declarations, even if the stored facts are outdated") {
+  Configuration config;
+  for (int number = 10; number < 40; ++number) {
+    const std::string name = "vm" + std::to_string(number);
+    const std::string xml = "<domain type='kvm'><name>" + name +
+                            "</name><uuid>5ca1e000-0000-4000-8000-0000000000" + name.substr(2) +
+                            "</uuid><memory>1024</memory><os><type>hvm</type></os></domain>";
+    ConfigErrors errors;
+    config.vms[name].domain = read_domain("text", xml, name, errors).value();
+    config.domain_xml.insert_or_assign(digest_of(xml), xml);
+  }
+  const test::TemporaryFolder folder;
+  std::filesystem::create_directory(folder.path + "/domains");
+  for (const auto& [name, text] : write_declarations(config, {"vms", {}})) {
+    std::ofstream(folder.path + "/" + name, std::ios::binary) << text;
+  }
+  config.vms["vm38"].domain.machine = "other";
+  config.vms["vm39"].domain.settings.clear();
+  int calls = 0;
+  const auto reload = [&] {
+    return reload_declarations({folder.path}, {}, [&] {
+      ++calls;
+      return &config;
+    });
+  };
+  CHECK((reload().declarations == load_declarations(folder.path, {}).declarations));
+  CHECK(calls == 1);
+  std::ofstream(folder.path + "/domains/vm37.xml") << "<domain/>";
+  CHECK_FALSE(reload().errors.empty());
+}
+
 TEST_CASE("export: defaults are omitted, but an optional section that is set is written") {
   Configuration config;
   config.cluster.name = "prod";

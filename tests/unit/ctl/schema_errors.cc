@@ -71,6 +71,16 @@ TEST_CASE("schema: entities and XML that only a lenient parser accepts are rejec
   expect_error(domain_text('a', file_disk("/a&b")), 5, "");
 }
 
+TEST_CASE("schema: a change does not check the XML that the cluster has already") {
+  const std::string old = domain_text('a', "<dsk/>");
+  Configuration stored;
+  stored.domain_xml.insert_or_assign(digest_of(old), old);
+  LoadedDeclarations loaded = loaded_from({old, domain_text('b', "<sond/>")});
+  CHECK(ctl::check_changed_domains(loaded, stored).empty());
+  REQUIRE(loaded.errors.size() == 1);
+  CHECK_THAT(loaded.errors[0].message, Catch::Contains("<sond>"));
+}
+
 TEST_CASE("schema: a missing schema gives a warning") {
   LoadedDeclarations loaded = loaded_from({domain_text('a', "<dsk/>")});
   const auto findings = ctl::check_domain_schema(loaded, "/nonexistent/domain.rng");

@@ -52,6 +52,15 @@ TEST_CASE("vm list: a filter lists every VM that meets all of its conditions") {
   CHECK_FALSE(lists(both, "web0"));
 }
 
+TEST_CASE("vm list: a node is known in any case and with blanks, but blanks alone name none") {
+  StatusReport status = large_status();
+  status.nodes.emplace_back().name = "n2";
+  const VmFilter filter{.name = " ILL", .node = "N2 "};
+  CHECK_FALSE(check_filter(status, filter).has_value());
+  CHECK(lists(format_vms(status, {filter}), "ill"));
+  CHECK(check_filter(status, {.node = " "}).has_value());
+}
+
 TEST_CASE("status: the first line counts nodes and VMs, and internal details need --verbose") {
   StatusReport status = large_status();
   status.initialized = status.quorate = status.synced = true;
