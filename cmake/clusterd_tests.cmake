@@ -123,10 +123,12 @@ function(clusterd_ctl_tests)
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.import_pacemaker COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/import_pacemaker.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  add_test(NAME ctl.bench_recipes COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/bench_recipes.py
+    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.setup_host COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/setup_host.py)
   add_test(NAME ctl.nfs_owner COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/nfs_owner.py)
   set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema ctl.import_pacemaker
-    ctl.setup_host ctl.nfs_owner PROPERTIES LABELS ctl TIMEOUT 300)
+    ctl.bench_recipes ctl.setup_host ctl.nfs_owner PROPERTIES LABELS ctl TIMEOUT 300)
   # It downloads Debian's cloud-init.
   add_test(NAME integration.cloud_init COMMAND ${CMAKE_SOURCE_DIR}/tests/cloud_init/oracle.py)
   set_tests_properties(integration.cloud_init PROPERTIES LABELS full TIMEOUT 300)
@@ -274,7 +276,7 @@ function(clusterd_lab_tests)
   set_target_properties(true-timerfd PROPERTIES
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   foreach(name points restore serve access damage lost_parent newest deaths two_clusters sftp
-               holes comparison read_back)
+               holes comparison read_back known_snapshot)
     add_test(NAME lab.mover_${name} COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/mover.py
       ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${name})
     set(label full)

@@ -2,7 +2,12 @@
 
 #include <algorithm>
 #include <array>
+#include <functional>
 #include <nlohmann/json.hpp>
+#include <set>
+#include <string_view>
+#include <utility>
+#include <vector>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/serialize.h"
@@ -116,6 +121,25 @@ std::string dump_redacted(SortedJson json) {
   return json.dump(-1, ' ', false, SortedJson::error_handler_t::replace);
 }
 
+// Like dump_redacted() for an object with the member `key`, but `append` writes the text of its
+// value. A tree for all VMs would take twenty times the memory of its text.
+std::string dump_with_member(SortedJson object, const std::string& key,
+                             const std::function<void(std::string&)>& append) {
+  object[key] = nullptr;
+  std::string text = "{";
+  for (const auto& member : object.items()) {
+    if (text.size() > 1) text += ',';
+    text += dump_redacted(member.key()) + ":";
+    if (member.key() == key) {
+      append(text);
+    } else {
+      text += dump_redacted(std::move(member.value()));
+    }
+  }
+  text += '}';
+  return text;
+}
+
 // Returns the items of a list of probes by their names, and the members of an object unchanged.
 SortedJson members_by_name(const SortedJson& json) {
   if (json.is_object()) return json;
@@ -171,16 +195,6 @@ void append_changes(SortedJson& changes, const std::string& path, const SortedJs
   }
 }
 
-// Returns [{"op": "add|remove|replace", "path", "before", "after"}], sorted by path.
-SortedJson changes_of(const SortedJson& before, const SortedJson& after) {
-  SortedJson changes = SortedJson::array();
-  append_changes(changes, "", before, after);
-  std::stable_sort(changes.begin(), changes.end(), [](const SortedJson& a, const SortedJson& b) {
-    return a.at("path").get_ref<const std::string&>() < b.at("path").get_ref<const std::string&>();
-  });
-  return changes;
-}
-
 // Removes what follows from the keys of a VM without XML, and returns it. The result's members are
 // ordered from the most to the least informative.
 std::array<SortedJson, 3> take_derived_members(SortedJson& vm) {
@@ -210,43 +224,83 @@ void reduce_to_keys(SortedJson& before, SortedJson& after) {
   }
 }
 
-// Converts only the VMs that differ. A rename is a change of "vms.NEW.name".
-SortedJson changes_between(Configuration before, Configuration after) {
+// Appends the changes of one VM. `old` or `now` is null if it is added or removed.
+void append_vm_changes(SortedJson& changes, const std::string& name, const std::string& old_name,
+                       const VmDeclaration* old, const VmDeclaration* now) {
+  const std::string path = "vms." + name;
+  if (old == nullptr) {
+    return changes.push_back({{"op", "add"}, {"path", path}, {"after", config_json(*now)}});
+  }
+  if (now == nullptr) {
+    return changes.push_back({{"op", "remove"}, {"path", path}, {"before", config_json(*old)}});
+  }
+  SortedJson before = config_json(*old);
+  SortedJson after = config_json(*now);
+  if (old_name != name) {
+    before["name"] = old_name;
+    after["name"] = name;
+  }
+  if (old->hardware.is_set() && now->hardware.is_set()) reduce_to_keys(before, after);
+  append_changes(changes, path, before, after);
+}
+
+// Appends [{"op": "add|remove|replace", "path", "before", "after"}], sorted by path. A rename is a
+// change of "vms.NEW.name". `complete`, if set, may add members to each change. Only one VM at a
+// time is converted to a tree.
+void append_changes_between(std::string& text, Configuration before, Configuration after,
+                            const std::function<void(SortedJson&)>& complete = {}) {
   const VmRenames renames = renamed_vms(before.vms, after.vms);
   before = with_renamed_keys(std::move(before), renames);
-  VmDeclarations old_vms;
-  VmDeclarations new_vms;
-  for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
-    if (old != nullptr) old_vms.adopt(before.vms.find(name));
-    if (now != nullptr) new_vms.adopt(after.vms.find(name));
-  });
-  for (const auto& [from, to] : renames) {
-    old_vms.adopt(before.vms.find(to));
-    new_vms.adopt(after.vms.find(to));
-  }
-  before.vms = std::move(old_vms);
-  after.vms = std::move(new_vms);
-  SortedJson old_json = config_json(before);
-  SortedJson new_json = config_json(after);
-  for (const auto& [from, to] : renames) {
-    old_json["vms"][to]["name"] = from;
-    new_json["vms"][to]["name"] = to;
-  }
-  for (const auto& [name, vm] : after.vms) {
-    const auto old = before.vms.find(name);
-    if (old != before.vms.end() && old->second.hardware.is_set() && vm.hardware.is_set()) {
-      reduce_to_keys(old_json["vms"][name], new_json["vms"][name]);
+  const VmDeclarations old_vms = std::exchange(before.vms, {});
+  const VmDeclarations new_vms = std::exchange(after.vms, {});
+  std::vector<std::pair<std::string, std::string>> dumped;  // paths and changes
+  SortedJson changes = SortedJson::array();
+  const auto dump_changes = [&] {
+    for (SortedJson& change : changes) {
+      if (complete) complete(change);
+      std::string path = change.at("path").get<std::string>();
+      dumped.emplace_back(std::move(path), dump_redacted(std::move(change)));
     }
+    changes.clear();
+  };
+  append_changes(changes, "", config_json(before), config_json(after));
+  dump_changes();
+  std::set<std::string> renamed;
+  for (const auto& [from, to] : renames) {
+    renamed.insert(to);
+    append_vm_changes(changes, to, from, &old_vms.at(to), &new_vms.at(to));
+    dump_changes();
   }
-  return changes_of(old_json, new_json);
+  for_each_difference(old_vms, new_vms, [&](const std::string& name, auto* old, auto* now) {
+    if (renamed.contains(name)) return;
+    append_vm_changes(changes, name, name, old, now);
+    dump_changes();
+  });
+  std::stable_sort(dumped.begin(), dumped.end(),
+                   [](const auto& a, const auto& b) { return a.first < b.first; });
+  text += '[';
+  for (const auto& [path, change] : dumped) {
+    if (text.back() != '[') text += ',';
+    text += change;
+  }
+  text += ']';
 }
 
 }  // namespace
 
 std::string configuration_json(const Configuration& config) {
-  SortedJson json = config_json(config);
+  Configuration others = config;
+  others.vms.clear();
+  SortedJson json = config_json(others);
   json["version"] = config.version.value;
-  return dump_redacted(std::move(json));
+  return dump_with_member(std::move(json), "vms", [&](std::string& text) {
+    text += '{';
+    for (const auto& [name, vm] : config.vms) {
+      if (text.back() != '{') text += ',';
+      text += dump_redacted(name) + ":" + dump_redacted(config_json(vm));
+    }
+    text += '}';
+  });
 }
 
 std::string changes_json(const Configuration& before, const Configuration& after,
@@ -262,21 +316,22 @@ std::string changes_json(const Configuration& before, const Configuration& after
     if (old == nullptr || now == nullptr || old->domain.xml == now->domain.xml) return;
     versions["vms." + name + ".domain.xml"] = {old, now};
   });
-  SortedJson changes = changes_between(before, after);
-  for (SortedJson& change : changes) {
+  std::string text;
+  append_changes_between(text, before, after, [&](SortedJson& change) {
     const auto found = versions.find(change.at("path").get<std::string>());
-    if (found == versions.end()) continue;
+    if (found == versions.end()) return;
     const auto [old, now] = found->second;
     change["diff"] = xml_diff(text_in(before, *old), text_in(after, *now));
-  }
-  return dump_redacted(std::move(changes));
+  });
+  return text;
 }
 
 std::string review_json(const Configuration& before, const ConfigurationReview& review) {
   SortedJson json = SortedJson::parse(to_json(review));
   json["version"] = before.version.value;
-  json["changes"] = changes_between(before, review.validated.next);
-  return dump_redacted(std::move(json));
+  return dump_with_member(std::move(json), "changes", [&](std::string& text) {
+    append_changes_between(text, before, review.validated.next);
+  });
 }
 
 std::string credentials_json(const CredentialTable& credentials, CredentialKind kind,

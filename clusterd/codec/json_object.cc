@@ -26,6 +26,12 @@ void JsonObject::append_plain(std::string& text, const Json& value) {
   text += value.dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
+void JsonObject::append_text(std::string& text, std::string_view value) {
+  const auto is_literal = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
+  if (!std::ranges::all_of(value, is_literal)) return append_plain(text, value);
+  text.append(1, '"').append(value).append(1, '"');
+}
+
 std::string& JsonObject::separate(std::string& text) {
   if (text.back() != '{' && text.back() != '[') text += ',';
   return text;

@@ -22,6 +22,8 @@
 // Only the codec's .cc files include this header.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <functional>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -263,17 +265,22 @@ class JsonObject {
   template <class T>
   static void append(std::string& text, const T& value) {
     using namespace serialize_detail;
-    if constexpr (std::is_arithmetic_v<T> || is_text<T> || is_map<T>::value ||
-                  std::is_same_v<T, Json>) {
+    if constexpr (std::is_same_v<T, bool>) {
+      text += value ? "true" : "false";
+    } else if constexpr (std::is_integral_v<T>) {
+      text += fmt::format_int(value + 0).c_str();
+    } else if constexpr (is_text<T>) {
+      append_text(text, value);
+    } else if constexpr (std::is_arithmetic_v<T> || is_map<T>::value || std::is_same_v<T, Json>) {
       append_plain(text, value);
     } else if constexpr (std::is_same_v<T, Duration>) {
-      append_plain(text, value.count());
+      append(text, value.count());
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
-      append_plain(text, format_time(value));
+      append_text(text, format_time(value));
     } else if constexpr (std::is_enum_v<T>) {
-      append_plain(text, public_name(value));
+      append_text(text, public_name(value));
     } else if constexpr (is_optional<T>::value) {
-      value ? append(text, *value) : append_plain(text, nullptr);
+      value ? append(text, *value) : append_null(text);
     } else if constexpr (is_list<T>::value) {
       text += '[';
       for (const auto& element : value) append(separate(text), element);
@@ -287,12 +294,12 @@ class JsonObject {
 
   template <class T>
   static void append(std::string& text, const JsonOrNull<T>& value) {
-    value.value != T() ? append(text, value.value) : append_plain(text, nullptr);
+    value.value != T() ? append(text, value.value) : append_null(text);
   }
 
   template <class T, class Name>
   static void append(std::string& text, const JsonName<T, Name>& value) {
-    append_plain(text, value.name(value.value));
+    append_text(text, value.name(value.value));
   }
 
   template <class Range, class Describe>
@@ -318,7 +325,10 @@ class JsonObject {
     }
   }
 
+  // Each call of append_plain() sets up a serializer, which costs far more than a short value.
   static void append_plain(std::string& text, const Json& value);
+  static void append_text(std::string& text, std::string_view value);
+  static void append_null(std::string& text) { text += "null"; }
   // Appends a comma, unless an object or an array has just begun. Returns `text`.
   static std::string& separate(std::string& text);
   static Json of_type(const char* type, const char* keyword = nullptr, Json value = nullptr);

@@ -998,6 +998,7 @@ template std::string to_json(const ConfigurationReview&);
 template std::string to_json(const CoverageReport&);
 template std::string to_json(const DisasterRecoveryReport&);
 template std::string to_json(const ExplainReport&);
+template std::string to_json(const FailoverList&);
 template std::string to_json(const FinishedSiteTest&);
 template std::string to_json(const ForecastReport&);
 template std::string to_json(const InventoryReport&);
@@ -1027,6 +1028,7 @@ template FailoverList read_report(const JsonObject::Json&);
 template Finding read_report(const JsonObject::Json&);
 template ForecastReport read_report(const JsonObject::Json&);
 template HistoryPage<> read_report(const JsonObject::Json&);
+template VmReport read_report(const JsonObject::Json&);
 
 std::string alarm_json(const Notice& alarm) {
   return JsonObject::encode([&](JsonObject& out) { describe_alarm(out, alarm); });
@@ -1064,15 +1066,9 @@ std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHisto
   return lines;
 }
 
-std::string history_json(const GetHistory& wanted, const std::vector<HistoryLine>& old,
-                         const std::vector<HistoryLine>& recent) {
-  const std::size_t all = old.size() + recent.size();
-  const std::size_t count = std::min<std::size_t>(all, wanted.limit());
-  const std::size_t first = wanted.newest == 0 ? 0 : all - count;
-  HistoryPage<EncodedJson<NamedEvent>> page{.more = all > count};
-  for (std::size_t i = first; i < first + count; ++i) {
-    page.events.push_back({i < old.size() ? old[i].json : recent[i - old.size()].json});
-  }
+std::string history_json(const HistoryLines& history) {
+  HistoryPage<EncodedJson<NamedEvent>> page{.more = history.more};
+  for (const HistoryLine& line : history.lines) page.events.push_back({line.json});
   return JsonObject::encode(page);
 }
 
@@ -1086,8 +1082,9 @@ std::string diagnostics_json(const ClusterState& state, const VmId& vm, NodeId h
   return JsonObject::encode(list);
 }
 
-std::string failovers_json(const ClusterState& state, std::optional<std::uint64_t> id,
-                           Duration detection, const std::function<void(FailoverRecord&)>& limit) {
+FailoverList report_failovers(const ClusterState& state, std::optional<std::uint64_t> id,
+                              Duration detection,
+                              const std::function<void(FailoverRecord&)>& limit) {
   FailoverList list{.detection = detection};
   for (const auto& [number, record] : state.failovers) {
     if (id && *id != number) continue;
@@ -1095,7 +1092,7 @@ std::string failovers_json(const ClusterState& state, std::optional<std::uint64_
     if (limit) limit(limited.emplace(record));
     list.failovers.push_back(report_failover(state, limited ? *limited : record));
   }
-  return JsonObject::encode(list);
+  return list;
 }
 
 }  // namespace clusterd

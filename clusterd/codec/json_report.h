@@ -9,7 +9,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/model/api/control.h"
-#include "clusterd/model/api/failover_phases.h"
+#include "clusterd/model/api/failover_report.h"
 #include "clusterd/model/api/history_line.h"
 #include "clusterd/model/api/review.h"
 #include "clusterd/model/vm/health.h"
@@ -36,43 +36,6 @@ struct DiagnosticsList {
   std::vector<NamedEvent> elsewhere;
 };
 
-// A FailoverRecord with names instead of ids, and with times that are counted from `ring`.
-struct FailoverReport {
-  struct Node {
-    std::string node;
-    std::optional<Duration> fenced;
-    std::optional<Notice> confirmation;
-    std::optional<Duration> found_off;
-    std::optional<Notice> cut_off;
-  };
-  struct Vm {
-    std::string vm;
-    std::string from;
-    std::string to;  // empty until it is planned
-    std::optional<Duration> planned;
-    std::optional<Duration> active;
-    std::optional<Duration> create_returned;
-    std::optional<Duration> agent;
-    std::uint32_t migrations = 0;
-    RecoveryState state = RecoveryState::unrecorded;
-    std::optional<Duration> healthy{};
-  };
-  std::uint64_t id = 0;
-  Epoch epoch;
-  ClusterTime ring;
-  std::string coordinator;
-  bool done = false;
-  std::vector<Node> lost;
-  std::vector<Vm> vms;
-  FailoverPhases phases = phases_of({});
-  std::optional<Duration> detection{};  // see FailoverRecord
-};
-
-struct FailoverList {
-  std::vector<FailoverReport> failovers;
-  Duration detection{0};
-};
-
 // Returns the JSON of one of the types that json_report.cc lists. Cannot fail.
 template <class Report>
 [[nodiscard]] std::string to_json(const Report& report);
@@ -91,19 +54,18 @@ using EventFilter = std::function<std::optional<HistoryEvent>(const HistoryEvent
 [[nodiscard]] std::vector<HistoryLine> history_lines(const ClusterState& state,
                                                      const GetHistory& wanted,
                                                      const EventFilter& filter = {});
-// Returns {"events": [...], "more": ...} for the matches in the archive (`old`) and in the state.
-[[nodiscard]] std::string history_json(const GetHistory& wanted,
-                                       const std::vector<HistoryLine>& old,
-                                       const std::vector<HistoryLine>& recent);
+// Returns {"events": [...], "more": ...}.
+[[nodiscard]] std::string history_json(const HistoryLines& history);
 // Returns {"diagnostics": [...], "elsewhere": [...]}: the diagnostics that the node `here` has
 // saved for the VM, and the history events about those on other nodes.
 [[nodiscard]] std::string diagnostics_json(const ClusterState& state, const VmId& vm, NodeId here,
                                            const std::vector<SavedDiagnostics>& kept);
-// Returns {"failovers": [...]}, oldest first, or only the failover with the given id, if it exists.
-// `detection` is the time that Corosync needs to form a new ring, or 0 if unknown. If `limit` is
-// set, it edits a copy of each record first.
-[[nodiscard]] std::string failovers_json(const ClusterState& state, std::optional<std::uint64_t> id,
-                                         Duration detection = Duration(0),
-                                         const std::function<void(FailoverRecord&)>& limit = {});
+// Returns all failovers, oldest first, or only the one with the given id, if it exists. `detection`
+// is the time that Corosync needs to form a new ring, or 0 if unknown. If `limit` is set, it edits
+// a copy of each record first.
+[[nodiscard]] FailoverList report_failovers(const ClusterState& state,
+                                            std::optional<std::uint64_t> id,
+                                            Duration detection = Duration(0),
+                                            const std::function<void(FailoverRecord&)>& limit = {});
 
 }  // namespace clusterd

@@ -56,6 +56,25 @@ std::optional<std::string_view> add_frame(std::string_view frame, Segment& segme
   return std::nullopt;
 }
 
+// Calls `added(frame, segment)` after each frame.
+template <class Added>
+std::variant<Segment, std::string> read_frames(std::string_view bytes, const Added& added) {
+  if (!bytes.starts_with(kMagic)) return "not a recording, or an unsupported format";
+  Segment segment;
+  FrameEnd end = first();
+  bool is_first = true;
+  while (const auto frame = next_frame(bytes, end)) {
+    if (const auto problem = add_frame(*frame, segment, is_first)) {
+      return fmt::format("{} before byte {}", *problem, end.offset);
+    }
+    added(*frame, segment);
+    is_first = false;
+  }
+  if (is_first) return "the head is truncated or damaged";
+  segment.torn_bytes = bytes.size() - static_cast<std::size_t>(end.offset);
+  return segment;
+}
+
 }  // namespace
 
 Digest digest_of(const Effects& effects) {
@@ -92,19 +111,41 @@ std::string SegmentWriter::add(const RecordedEffects& effects) {
 }
 
 std::variant<Segment, std::string> parse_segment(std::string_view bytes) {
-  if (!bytes.starts_with(kMagic)) return "not a recording, or an unsupported format";
-  Segment segment;
-  FrameEnd end = first();
-  bool is_first = true;
-  while (const auto frame = next_frame(bytes, end)) {
-    if (const auto problem = add_frame(*frame, segment, is_first)) {
-      return fmt::format("{} before byte {}", *problem, end.offset);
+  return read_frames(bytes, [](std::string_view, Segment&) {});
+}
+
+std::variant<LazySegment, std::string> LazySegment::parse(std::string_view bytes) {
+  LazySegment lazy;
+  const auto parsed = read_frames(bytes, [&](std::string_view frame, Segment& decoded) {
+    const auto kind = static_cast<std::uint8_t>(frame.front());
+    if (kind == kHeadFrame) {
+      lazy.head_ = frame.substr(1);
+      decoded.head = RecordingHead{};
+    } else if (kind == kEventFrame) {
+      lazy.steps_.push_back({frame.substr(1), std::nullopt});
+      decoded.steps.clear();
+      decoded.steps.emplace_back();  // for the effects that may follow
+    } else {
+      lazy.steps_.back().effects = decoded.steps.back().effects;
     }
-    is_first = false;
-  }
-  if (is_first) return "the head is truncated or damaged";
-  segment.torn_bytes = bytes.size() - static_cast<std::size_t>(end.offset);
-  return segment;
+  });
+  if (const auto* problem = std::get_if<std::string>(&parsed)) return *problem;
+  return lazy;
+}
+
+RecordingHead LazySegment::head() const {
+  RecordingHead decoded;
+  Reader reader(head_, Layout::sized);
+  reader.read(decoded);
+  return decoded;
+}
+
+RecordedStep LazySegment::step(std::size_t index) const {
+  RecordedStep decoded;
+  Reader reader(steps_.at(index).input, Layout::sized);
+  reader.read(decoded.input);
+  decoded.effects = steps_[index].effects;
+  return decoded;
 }
 
 }  // namespace clusterd

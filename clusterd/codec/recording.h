@@ -76,4 +76,26 @@ struct Segment {
 // ignored, but an intact frame that does not decode is an error.
 [[nodiscard]] std::variant<Segment, std::string> parse_segment(std::string_view bytes);
 
+// A valid segment whose frames are decoded on demand, because a Segment takes many times the memory
+// of its bytes. These must outlive it.
+class LazySegment {
+ public:
+  // Accepts the same bytes as parse_segment(), and returns the same errors.
+  [[nodiscard]] static std::variant<LazySegment, std::string> parse(std::string_view bytes);
+
+  [[nodiscard]] RecordingHead head() const;
+  [[nodiscard]] std::size_t steps() const { return steps_.size(); }
+  // Precondition: `index` is less than steps().
+  [[nodiscard]] RecordedStep step(std::size_t index) const;
+
+ private:
+  struct Step {
+    std::string_view input;
+    std::optional<Digest> effects;
+  };
+
+  std::string_view head_;
+  std::vector<Step> steps_;
+};
+
 }  // namespace clusterd

@@ -433,7 +433,7 @@ void Daemon::make_metrics() {
     return gate_.unlimited_reader(token);
   };
   options.wrong_token.body = "a valid token that is not limited by labels is required\n";
-  options.any_name = true;               // Prometheus uses the host name of its own configuration
+  options.any_name = true;  // Prometheus uses the host name of its own configuration
   metrics_server_ =
       std::make_unique<MetricsFrontend>(loop_, *metrics_, make_cache(StateCache::kDefaultTimeout),
                                         std::move(options), on_listener_change());
@@ -671,9 +671,9 @@ void Daemon::make_web(const std::string& name) {
   load_api_ = std::make_unique<LoadApi>(loop_, driver_->controller(), settings_.console_port,
                                         load_reader());
   options.get_later = std::bind_front(&LoadApi::get, load_api_.get());
-  web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
-                                       settings_.web_actions, std::move(options),
-                                       on_listener_change());
+  web_ = std::make_unique<WebFrontend>(
+      loop_, [this] { return make_cache(StateCache::kDefaultTimeout); }, name,
+      settings_.web_actions, std::move(options), on_listener_change());
 }
 
 Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {

@@ -18,9 +18,11 @@ namespace clusterd {
 struct HttpRequest {
   std::string path;
   std::vector<std::pair<std::string, std::string>> query;  // in order; names may repeat
-  std::string last_event;  // the id after which an interrupted event stream resumes, if any
-  Bindings bindings{};     // of the client's token, session or proxy; they limit the response
+  std::string last_event;    // the id after which an interrupted event stream resumes, if any
+  Bindings bindings{};       // of the client's token, session or proxy; they limit the response
   bool needs_login = false;  // the client can read only with a token or a session
+
+  friend bool operator==(const HttpRequest&, const HttpRequest&) = default;
 };
 
 struct HttpResponse {

@@ -1,8 +1,9 @@
 // QueryWorker serves the state queries of local clients from a StateCache, on its own thread.
 //
-// The daemon has one worker for root and one for each role. Within a worker, each
-// combination of user and request type has its own queue. The queues are served round-robin, so
-// that a flood in one queue delays another by at most one query.
+// The daemon has two workers for root and for each role, one of them for quick queries
+// (model/api/query_cost.h). Within a worker, each combination of user and request type has its own
+// queue. The queues are served round-robin, so that a flood in one queue delays another by at most
+// one query.
 #pragma once
 
 #include <condition_variable>

@@ -6,6 +6,7 @@
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/api/read_scope.h"
 #include "clusterd/ports/archive.h"
+#include "clusterd/runtime/reports.h"
 #include "clusterd/runtime/reserve_watch.h"
 
 namespace clusterd {
@@ -24,5 +25,11 @@ namespace clusterd {
                                        ReserveWatch& reserve, Archive* archive = nullptr,
                                        ScratchState* scratch = nullptr,
                                        const Bindings& bindings = {});
+// The same for `reports` that were made for these `bindings`.
+[[nodiscard]] ControlReply serve_query(const ControlRequest& request, const Reports& reports,
+                                       const Bindings& bindings, ScratchState* scratch);
+
+// Gives a reply the mark of an outdated node, and conceals what its reader may not see.
+void finish_reply(const Reports& reports, ControlReply& reply);
 
 }  // namespace clusterd

@@ -6,10 +6,8 @@
 #include <thread>
 #include <utility>
 
-#include "clusterd/model/api/permission.h"
 #include "clusterd/notices/runtime.h"
-#include "clusterd/runtime/query_digests.h"
-#include "clusterd/runtime/read_requests.h"
+#include "clusterd/runtime/state_reader.h"
 
 namespace clusterd {
 namespace {
@@ -55,14 +53,17 @@ struct StateCache::Reading {
   ~Reading() {
     state.reset();
     scratch.reset();
-    if (readers->after_long_read && Clock::now() - began > kLongRead) readers->after_long_read();
+    const bool is_long = !shares_status && Clock::now() - began > kLongRead;
+    if (is_long && readers->after_long_read) readers->after_long_read();
   }
 
   std::shared_ptr<StateReaders> readers;
   std::shared_ptr<const ClusterState> state;
-  LocalView local;
+  std::shared_ptr<const LocalView> local;
   ClusterTime now;
   bool current = false;  // the loop has responded in time
+  // Its memory is needed again soon, and the caller of forget_status() releases it.
+  mutable bool shares_status = false;
   Clock::time_point began = Clock::now();
   mutable std::shared_ptr<ScratchState> scratch;  // set by the first request that needs it
 };
@@ -82,8 +83,8 @@ StateCache::~StateCache() = default;
 void StateCache::copy(Shared& shared) {
   const auto begin = Clock::now();
   Source source = shared.source();
-  Image image{updated_copy(*shared.readers, source.state), std::move(source.local), source.now,
-              begin};
+  Image image{updated_copy(*shared.readers, source.state),
+              std::make_shared<const LocalView>(std::move(source.local)), source.now, begin};
   std::shared_ptr<const ClusterState> replaced;
   if (!image.state) {
     auto copy = std::make_shared<ClusterState>(source.state);
@@ -139,9 +140,11 @@ std::shared_ptr<const StateCache::Reading> StateCache::begin_reading() {
   reading->now = last_->now + age;
   reading->current = fresh.has_value();
   if (!fresh) {
-    reading->local.active = false;
-    reading->local.group.clear();
-    reading->local.waiting = notice::cached_state_outdated(age);
+    LocalView outdated = *last_->local;
+    outdated.active = false;
+    outdated.group.clear();
+    outdated.waiting = notice::cached_state_outdated(age);
+    reading->local = std::make_shared<const LocalView>(std::move(outdated));
   }
   return reading;
 }
@@ -152,34 +155,36 @@ void StateCache::close() {
   shared_->copied.notify_all();
 }
 
-StateCache::Responder StateCache::responder(Bindings bindings) {
-  return [this, reading = begin_reading(), reader = std::move(bindings)](
-             const ControlRequest& request) { return serve(request, reading.get(), reader); };
+std::unique_ptr<ReportReader> StateCache::reader(Bindings bindings) {
+  auto reading = begin_reading();
+  if (!reading) return nullptr;
+  reading->shares_status = !recent_.empty();
+  return reader_of(std::move(reading), std::move(bindings));
 }
 
 ControlReply StateCache::query(const ControlRequest& request, const Bindings& bindings) {
-  const auto reading = begin_reading();
-  return serve(request, reading && reading->current ? reading.get() : nullptr, bindings);
+  auto reading = begin_reading();
+  if (!reading || !reading->current) {
+    return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
+  }
+  return reader_of(std::move(reading), bindings)->ask(request);
 }
 
 void StateCache::read(const Visitor& visit) {
   const auto reading = begin_reading();
-  if (reading) visit({*reading->state, reading->local, reading->now}, reserve_);
+  if (reading) visit({*reading->state, *reading->local, reading->now}, reserve_);
 }
 
-ControlReply StateCache::serve(const ControlRequest& request, const Reading* reading,
-                               const Bindings& bindings) {
-  if (reading == nullptr) return {ReplyCode::unavailable, {notice::main_loop_unresponsive()}};
-  const bool edits_copy = std::holds_alternative<ApplyConfiguration>(request) ||
-                          classify(request).kind == RequestKind::change;
-  if (edits_copy && !reading->scratch) reading->scratch = keep_scratch();
-  ControlReply reply = serve_query(request, *reading->state, reading->local, reading->now, reserve_,
-                                   archive_.get(), reading->scratch.get(), bindings);
-  if (classify(request).needs == Role::reader) {
-    hide_query_digests(reply.payload);
-    hide_query_digests(reply.notices);
-  }
-  return reply;
+std::unique_ptr<ReportReader> StateCache::reader_of(std::shared_ptr<const Reading> reading,
+                                                    Bindings bindings) {
+  const Reading& copy = *reading;
+  const auto scratch = [this, &copy] {
+    if (!copy.scratch) copy.scratch = keep_scratch();
+    return copy.scratch.get();
+  };
+  return std::make_unique<StateReader>(
+      *copy.state, *copy.local, copy.now, reserve_, std::move(bindings),
+      ReaderAids{archive_.get(), &recent_, scratch, std::move(reading)});
 }
 
 // Between reviews, only their timers own the scratch state. It is freed when the last one expires.

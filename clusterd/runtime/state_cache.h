@@ -17,6 +17,7 @@
 #include "clusterd/model/api/read_scope.h"
 #include "clusterd/ports/archive.h"
 #include "clusterd/ports/loop.h"
+#include "clusterd/runtime/recent_status.h"
 #include "clusterd/runtime/reserve_watch.h"
 
 namespace clusterd {
@@ -39,7 +40,7 @@ class StateCache {
   static constexpr Duration kDefaultTimeout{2000};
   // `source` returns the current state and is called on the loop. `timeout` limits the wait for the
   // loop. `archive` is passed to serve_query(). Only one thread, which must not be the loop's, may
-  // call responder(), query() and read().
+  // call the functions other than close().
   StateCache(Loop& loop, std::function<Source()> source, Duration timeout = kDefaultTimeout,
              std::shared_ptr<Archive> archive = nullptr,
              std::shared_ptr<StateReaders> readers = std::make_shared<StateReaders>());
@@ -47,16 +48,17 @@ class StateCache {
   StateCache(const StateCache&) = delete;
   StateCache& operator=(const StateCache&) = delete;
 
-  // Serves any number of requests from the same copy, with the preconditions of serve_query().
-  using Responder = std::function<ControlReply(const ControlRequest& request)>;
-  // Refreshes the copy and returns a responder that keeps it. If the loop does not respond in time,
-  // the responder uses the newest copy and reports it as not synced. `bindings` are the reader's.
-  [[nodiscard]] Responder responder(Bindings bindings = {});
+  // Refreshes the copy and returns a reader that keeps it, and must not outlive the cache. If the
+  // loop does not respond in time, the reader uses the newest copy and reports it as not synced.
+  // Returns null if the loop has never responded. `bindings` are the reader's.
+  [[nodiscard]] std::unique_ptr<ReportReader> reader(Bindings bindings = {});
+  // Frees the status that the readers share.
+  void forget_status() { recent_.clear(); }
   // Serves one request from the state as it is after this call began. Returns
   // ReplyCode::unavailable if the loop does not respond in time.
   [[nodiscard]] ControlReply query(const ControlRequest& request, const Bindings& bindings = {});
   using Visitor = std::function<void(const Source& source, ReserveWatch& reserve)>;
-  // Refreshes the copy like responder(), and passes it to `visit`. Does nothing if the loop has
+  // Refreshes the copy like reader(), and passes it to `visit`. Does nothing if the loop has
   // never responded.
   void read(const Visitor& visit);
   // Ends all current and future waits for the loop. Any thread may call it.
@@ -66,7 +68,7 @@ class StateCache {
   using Clock = std::chrono::steady_clock;
   struct Image {
     std::shared_ptr<const ClusterState> state;
-    LocalView local;
+    std::shared_ptr<const LocalView> local;
     ClusterTime now;
     Clock::time_point at;
   };
@@ -78,8 +80,8 @@ class StateCache {
   [[nodiscard]] std::optional<Image> refresh();
   // Returns null if the loop has never responded.
   [[nodiscard]] std::shared_ptr<const Reading> begin_reading();
-  [[nodiscard]] ControlReply serve(const ControlRequest& request, const Reading* reading,
-                                   const Bindings& bindings);
+  [[nodiscard]] std::unique_ptr<ReportReader> reader_of(std::shared_ptr<const Reading> reading,
+                                                        Bindings bindings);
   [[nodiscard]] std::shared_ptr<ScratchState> keep_scratch();
 
   Loop& loop_;
@@ -89,6 +91,7 @@ class StateCache {
   std::shared_ptr<Shared> shared_;
   std::optional<Image> last_;  // without its state
   ReserveWatch reserve_;
+  RecentStatus recent_;
   std::weak_ptr<ScratchState> scratch_;
 };
 

@@ -14,7 +14,6 @@
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd {
-namespace {
 
 SelectorMatches match_reported_vms(const std::string& selector, const Configuration& config,
                                    const std::vector<VmReport>& reports) {
@@ -46,8 +45,6 @@ InventoryVm with_devices(const ClusterState& state, const DeviceLister& lister, 
   listed.networks = lister.networks(vm, effective);
   return listed;
 }
-
-}  // namespace
 
 ControlReply inventory_reply(const GetVms& request, const ClusterState& state,
                              StatusReport status) {

@@ -10,8 +10,8 @@
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
-#include "clusterd/notices/render.h"
 #include "clusterd/notices/web.h"
+#include "clusterd/web/notice_text.h"
 
 namespace clusterd::web {
 namespace {
@@ -25,7 +25,6 @@ constexpr std::size_t kMaxActionBody = 4096;
 // Half of PostHandler::max_waiting. The other half remains for administrators and logins.
 constexpr std::size_t kMaxOperatorCommands = 16;
 constexpr std::ptrdiff_t kMaxCommandsPerOperator = 8;
-constexpr Duration kTaskPollInterval{100};
 
 AuditActor http_actor(const Principal& principal) {
   return {principal.name, std::string(yaml_value(principal.role())), "http", principal.source};
@@ -54,7 +53,7 @@ nlohmann::json identity_json(const Principal& principal) {
 nlohmann::json notices_json(const std::vector<Notice>& notices) {
   nlohmann::json list = nlohmann::json::array();
   for (const Notice& one : notices) {
-    list.push_back({{"code", one.code()}, {"message", render(one)}});
+    list.push_back({{"code", one.code()}, {"message", web_text(one)}});
   }
   return list;
 }
@@ -87,6 +86,17 @@ std::optional<TaskId> task_of(const TaskTable& tasks, const ActionTarget& target
     if (matches(task) && task.id.entry > after) return task.id;
   }
   return std::nullopt;
+}
+
+std::size_t count_vms_on(const ClusterState& state, const std::string& node) {
+  std::size_t count = 0;
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [host, observed] : vm.holders) {
+      const auto holder = state.nodes.find(host.node);
+      if (holder != state.nodes.end() && holder->second.name == node) ++count;
+    }
+  }
+  return count;
 }
 
 }  // namespace
@@ -355,7 +365,7 @@ void ActionApi::on_reply(std::uint64_t id, const ControlReply& reply) {
   const Command command = std::move(commands_.extract(id).mapped());
   ports_.loop.cancel_timer(command.timer);
   const auto finish = [this, command](const ControlReply& last) {
-    if (last.code == ReplyCode::done) return respond_with_task(command, last, Duration(0));
+    if (last.code == ReplyCode::done) return command.respond(accepted(command, last));
     command.respond(api_error(status_of(last), rejection_of(last)));
   };
   if (reply.code == ReplyCode::done && command.target.action == nullptr) {
@@ -367,29 +377,27 @@ void ActionApi::on_reply(std::uint64_t id, const ControlReply& reply) {
   finish(restores ? ControlReply{} : reply);
 }
 
-// The task of a migration is opened by a later log entry, when the coordinator has planned it.
-void ActionApi::respond_with_task(const Command& command, const ControlReply& reply,
-                                  Duration waited) {
-  const std::optional<TaskKind> kind = command.target.action->task;
-  const auto task = kind ? task_of(ports_.state().tasks, command.target, command.after)
-                         : TaskId::parse(reply.payload);
+HttpResponse ActionApi::accepted(const Command& command, const ControlReply& reply) const {
+  const Action& action = *command.target.action;
+  const ClusterState& state = ports_.state();
+  std::optional<TaskId> task;
+  if (!action.immediate) task = TaskId::parse(reply.payload);
+  if (!task && action.task) task = task_of(state.tasks, command.target, command.after);
   std::vector<Notice> notices = reply.notices;
   notices.insert(notices.end(), command.warnings.begin(), command.warnings.end());
-  if (!task && kind == TaskKind::migration) {
-    if (waited < kTaskTimeout) {
-      ports_.loop.add_timer(kTaskPollInterval, [=, this] {
-        respond_with_task(command, reply, waited + kTaskPollInterval);
-      });
-      return;
-    }
-    notices.push_back(notice::api_migration_without_task(command.target.subject));
-  }
-  nlohmann::json body{{"task", nullptr}, {"result", nullptr}, {"notices", notices_json(notices)}};
+  nlohmann::json body{{"task", nullptr}, {"result", nullptr}};
   if (task) body["task"] = task->str();
-  if (command.target.action->immediate) body["result"] = yaml_value(TaskOutcome::succeeded);
-  if (command.target.action->preview == Preview::screen) body["ticket"] = reply.payload;
-  if (command.target.action->preview == Preview::yaml) body["yaml"] = reply.payload;
-  command.respond(json_response(status_of(reply), body));
+  if (action.immediate) body["result"] = yaml_value(TaskOutcome::succeeded);
+  // Below feature level 4, a node that is already drained gets no second task.
+  if (!task && action.task == TaskKind::drain) {
+    const std::size_t left = count_vms_on(state, command.target.subject);
+    body["result"] = yaml_value(left == 0 ? TaskOutcome::succeeded : TaskOutcome::incomplete);
+    notices.push_back(notice::api_already_drained(command.target.subject, left));
+  }
+  body["notices"] = notices_json(notices);
+  if (action.preview == Preview::screen) body["ticket"] = reply.payload;
+  if (action.preview == Preview::yaml) body["yaml"] = reply.payload;
+  return json_response(status_of(reply), body);
 }
 
 }  // namespace clusterd::web

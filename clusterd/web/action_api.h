@@ -20,8 +20,7 @@ namespace clusterd::web {
 
 class ActionApi {
  public:
-  static constexpr Duration kTimeout{20'000};    // without a reply or progress
-  static constexpr Duration kTaskTimeout{5000};  // for an accepted migration to begin
+  static constexpr Duration kTimeout{20'000};  // without a reply or progress
   // Between two changes of one user's password. Even a reader can cause these log entries.
   static constexpr Duration kPasswordInterval{60'000};
   // Of one user of the proxy. Each costs an audit record, and no password slows them down.
@@ -79,7 +78,7 @@ class ActionApi {
   void repeat_checks(const Principal& principal, int rounds);
   void restart_timer(std::uint64_t id);
   void on_reply(std::uint64_t id, const ControlReply& reply);
-  void respond_with_task(const Command& command, const ControlReply& reply, Duration waited);
+  [[nodiscard]] HttpResponse accepted(const Command& command, const ControlReply& reply) const;
 
   const Ports ports_;
   Sessions sessions_;

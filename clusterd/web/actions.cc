@@ -13,8 +13,11 @@ namespace {
 
 template <VmCommandKind kKind>
 ControlRequest vm_action(Arguments& given) {
-  return VmCommand{given.text("name"), kKind, false,
-                   given.text("to"),   false, kKind != VmCommandKind::migrate};
+  return VmCommand{.name = given.text("name"),
+                   .kind = kKind,
+                   .wait = false,
+                   .to = given.text("to"),
+                   .as_task = true};
 }
 
 template <BackupJobKind kKind>
@@ -109,7 +112,7 @@ std::vector<Action> actions_on_vms() {
        "Power off",
        "The guest is powered off without a shutdown, and stays off until it is started again. Data "
        "that it has not written to its disks is lost.",
-       Preview::vm},
+       Preview::power_off},
       {{"/api/v1/vms/{name}/restart", {}, vm_action<VmCommandKind::restart>},
        "Restart",
        "The guest is shut down and started again. Its services are unavailable meanwhile.",

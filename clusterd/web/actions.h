@@ -21,6 +21,7 @@ inline constexpr const char* kConsoleSocketPath = "/api/v1/console";
 enum class Preview {
   none,
   vm,
+  power_off,
   targets,
   drain,
   death,
@@ -40,7 +41,7 @@ struct Action {
   const char* title;
   const char* effect;  // for the page and the OpenAPI description
   Preview preview = Preview::none;
-  std::optional<TaskKind> task{};  // set if the command leads to a task that its reply omits
+  std::optional<TaskKind> task{};  // set if the reply to the command may omit its task
   bool immediate = false;  // it is complete when the cluster has recorded it, and has no task
 };
 

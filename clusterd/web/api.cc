@@ -1,18 +1,22 @@
 #include "clusterd/web/api.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <charconv>
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/codec/json_report.h"
 #include "clusterd/codec/outdated_mark.h"
+#include "clusterd/model/config/query_digests.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_operator.h"
-#include "clusterd/notices/render.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/tasks.h"
 #include "clusterd/notices/web.h"
+#include "clusterd/web/notice_text.h"
 
 namespace clusterd::web {
 namespace {
@@ -29,34 +33,37 @@ std::vector<std::string> split_path(const std::string& path) {
   return parts;
 }
 
-using ReplyJson = nlohmann::ordered_json;
-
-// Keeps the elements of `list` whose `key` is `name`, or all if that is empty. Returns false if a
-// name has no element.
-bool keep_named(ReplyJson& list, const char* key, const std::string& name) {
-  if (name.empty()) return true;
-  std::erase_if(list.get_ref<ReplyJson::array_t&>(),
-                [&](const ReplyJson& element) { return element.at(key) != name; });
-  return !list.empty();
+HttpResponse selected_json(std::string body) {
+  hide_query_digests(body);
+  return {200, "application/json", std::move(body)};
 }
 
-HttpResponse select_nodes(ReplyJson status, const std::string& name) {
+HttpResponse select_nodes(ReportReader& reader, const std::string& name) {
+  StatusReport status = reader.nodes();
   std::vector<std::string> known;
-  for (const ReplyJson& node : status.at("nodes")) known.push_back(node.at("name"));
-  const bool synced = status.at("cluster").at("synced");
-  if (!keep_named(status.at("nodes"), "name", name)) {
-    return api_not_found(notice::unknown_node(name, known), synced);
+  for (const NodeReport& node : status.nodes) known.push_back(node.name);
+  if (!name.empty()) {
+    std::erase_if(status.nodes, [&](const NodeReport& node) { return node.name != name; });
+    if (status.nodes.empty())
+      return api_not_found(notice::unknown_node(name, known), status.synced);
   }
-  const ReplyJson body{{"synced", synced}, {"nodes", std::move(status.at("nodes"))}};
-  return {200, "application/json", body.dump()};
+  return selected_json(
+      fmt::format(R"({{"synced":{},"nodes":{}}})", status.synced, to_json(status.nodes)));
 }
 
-HttpResponse select_storage(ReplyJson report, const std::string& name) {
-  if (!keep_named(report.at("storage"), "name", name)) {
-    return api_not_found(notice::api_unknown_storage(name), report.at("synced"));
-  }
-  keep_named(report.at("volumes"), "storage", name);
-  return {200, "application/json", report.dump()};
+HttpResponse select_storage(ReportReader& reader, const std::string& name) {
+  StorageReport report = reader.storage();
+  std::erase_if(report.pools, [&](const PoolReport& pool) { return pool.name != name; });
+  if (report.pools.empty()) return api_not_found(notice::api_unknown_storage(name), report.synced);
+  std::erase_if(report.volumes, [&](const VolumeReport& one) { return one.name.storage != name; });
+  return selected_json(to_json(report));
+}
+
+HttpResponse reply_response(ControlReply reply) {
+  // An infeasible what-if is rejected but has a payload, and counts as a successful query.
+  if (!reply.payload.empty()) return {200, "application/json", std::move(reply.payload)};
+  if (reply.code == ReplyCode::usage) return api_error(400, rejection_of(reply));
+  return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, rejection_of(reply));
 }
 
 template <class Request>
@@ -198,18 +205,17 @@ std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& reques
   return api_error(404, notice::api_unknown_path());
 }
 
-HttpResponse api_response(const HttpRequest& request, ControlReply reply) {
-  // An infeasible what-if is rejected but has a payload, and counts as a successful query.
-  if (reply.payload.empty()) {
-    if (reply.code == ReplyCode::usage) return api_error(400, rejection_of(reply));
-    return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, rejection_of(reply));
-  }
+HttpResponse api_response(const HttpRequest& request, const ControlRequest& query,
+                          ReportReader& reader) {
   for (const Route& route : routes()) {
     const auto parameters = route.select ? match_route(route, request.path) : std::nullopt;
     if (!parameters) continue;
-    return route.select(ReplyJson::parse(reply.payload), Arguments(*parameters).text("name"));
+    return with_outdated_mark(route.select(reader, Arguments(*parameters).text("name")),
+                              reader.outdated());
   }
-  return {200, "application/json", std::move(reply.payload)};
+  ControlReply reply = reader.ask(query);
+  const auto mark = outdated_mark_of(reply);
+  return with_outdated_mark(reply_response(std::move(reply)), mark);
 }
 
 HttpResponse with_outdated_mark(HttpResponse response, const std::optional<Notice>& mark) {
@@ -223,7 +229,7 @@ HttpResponse json_response(int status, const nlohmann::json& body) {
 }
 
 HttpResponse api_error(int status, const Notice& cause) {
-  return json_response(status, {{"code", cause.code()}, {"error", render(cause)}});
+  return json_response(status, {{"code", cause.code()}, {"error", web_text(cause)}});
 }
 
 HttpResponse api_not_found(const Notice& cause, bool synced) {

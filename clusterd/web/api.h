@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/model/api/control.h"
+#include "clusterd/ports/report_reader.h"
 #include "clusterd/ports/website.h"
 
 namespace clusterd::web {
@@ -41,9 +42,9 @@ struct Route {
   const char* path;                     // such as "/api/v1/vms/{name}/explain"
   std::vector<const char*> parameters;  // the permitted query parameters
   ControlRequest (*request)(Arguments& arguments);
-  // If set, returns the response from the JSON of the reply, of which it shows only a part. `name`
-  // is the parameter in the path, if there is one.
-  HttpResponse (*select)(nlohmann::ordered_json reply, const std::string& name) = nullptr;
+  // If set, returns the response in place of the reply to the request, of which it has only a part.
+  // `name` is the parameter in the path, if there is one.
+  HttpResponse (*select)(ReportReader& reader, const std::string& name) = nullptr;
 };
 
 [[nodiscard]] const std::vector<Route>& routes();
@@ -64,8 +65,9 @@ struct Route {
 // unknown or invalid parameter.
 [[nodiscard]] std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& request);
 
-// Returns the response to `request` from the daemon's reply to api_request(request).
-[[nodiscard]] HttpResponse api_response(const HttpRequest& request, ControlReply reply);
+// Returns the response to `request`, for which api_request() has returned `query`.
+[[nodiscard]] HttpResponse api_response(const HttpRequest& request, const ControlRequest& query,
+                                        ReportReader& reader);
 
 // Returns the JSON response of an outdated node with `mark` as the key `outdated`.
 [[nodiscard]] HttpResponse with_outdated_mark(HttpResponse response,

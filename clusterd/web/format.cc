@@ -2,8 +2,12 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <array>
 #include <cctype>
+
+#include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
 
 namespace clusterd::web {
 
@@ -17,16 +21,35 @@ std::string url_encode(std::string_view text) {
   return result;
 }
 
-std::string clock_of(std::string_view time) {
-  return std::string(time.size() < 19 ? time : time.substr(11, 8));
+std::string clock_of(ClusterTime time) {
+  const std::string text = format_time(time);
+  return text.substr(text.find('T') + 1, 8);
 }
 
-std::string day_of(std::string_view time) {
-  return std::string(time.substr(0, 10));
+std::string day_of(ClusterTime time) {
+  const std::string text = format_time(time);
+  return text.substr(0, text.find('T'));
+}
+
+std::string as_words(std::string_view name) {
+  std::string words(name);
+  std::ranges::replace(words, '_', ' ');
+  return words;
 }
 
 std::string count_text(std::size_t count, const char* one, const char* many) {
   return fmt::format("{} {}", count, count == 1 ? one : many);
+}
+
+std::string prose_list(const std::vector<std::string>& names) {
+  constexpr std::size_t kMaxItems = 8;
+  if (names.empty()) return "";
+  const std::size_t leading = std::min(names.size(), kMaxItems) - 1;
+  std::string text;
+  for (std::size_t i = 0; i < leading; ++i) add_to_list(text, names[i]);
+  const std::size_t rest = names.size() - leading;
+  add_to_list(text, rest == 1 ? names.back() : fmt::format("{} more", rest), " and ");
+  return text;
 }
 
 const char* css_class(Tone tone) {

@@ -8,11 +8,9 @@
 #include <kainjow/mustache.hpp>
 
 #include "clusterd/base/assert.h"
-#include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
-#include "clusterd/codec/outdated_mark.h"
+#include "clusterd/model/config/query_digests.h"
 #include "clusterd/notices/core.h"
-#include "clusterd/notices/render.h"
 #include "clusterd/notices/web.h"
 #include "clusterd/web/advice.h"
 #include "clusterd/web/api.h"
@@ -29,6 +27,7 @@ using kainjow::mustache::data;
 constexpr std::size_t kOverviewEvents = 5;
 constexpr std::size_t kObjectEvents = 40;  // on the page of a VM or a node
 constexpr std::size_t kMaxPageEvents = 200;
+constexpr std::size_t kMaxPageFailovers = 5;
 constexpr std::string_view kVmPath = "/vms/";
 constexpr std::string_view kNodePath = "/nodes/";
 constexpr std::string_view kConfirmPath = "/confirm/";
@@ -106,9 +105,11 @@ data data_of(const Json& json) {
       for (const Json& value : json) list.push_back(data_of(value));
       return list;
     }
-    case Json::value_t::string:
-      if (json.get_ref<const std::string&>().empty()) return data{false};
-      return data{json.get_ref<const std::string&>()};
+    case Json::value_t::string: {
+      std::string text = json.get<std::string>();
+      hide_query_digests(text);
+      return text.empty() ? data{false} : data{text};
+    }
     case Json::value_t::boolean:
       return data{json.get<bool>()};
     case Json::value_t::null:
@@ -123,14 +124,13 @@ data data_of(const Json& json) {
   return data{json.dump()};
 }
 
-Json node_choices(const Json& status, const Selection& selection) {
+Json node_choices(const StatusReport& status, const Selection& selection) {
   Json choices = Json::array();
-  for (const Json& node : status.at("nodes")) {
-    const std::string name = node.at("name");
-    choices.push_back({{"name", name},
-                       {"lost", selection.down.contains(name)},
-                       {"drained", selection.drain.contains(name)},
-                       {"selected", selection.history_node == name}});
+  for (const NodeReport& node : status.nodes) {
+    choices.push_back({{"name", node.name},
+                       {"lost", selection.down.contains(node.name)},
+                       {"drained", selection.drain.contains(node.name)},
+                       {"selected", selection.history_node == node.name}});
   }
   return choices;
 }
@@ -149,76 +149,69 @@ Json span_choices(const Selection& selection) {
   return spans;
 }
 
-Json rejection_view(const Notice& cause) {
-  return {{"code", cause.code()}, {"message", render(cause)}};
-}
-
-Json selected_forecast(const Selection& selection, const Query& query) {
-  if (selection.down.empty() && selection.drain.empty()) return nullptr;
-  return what_if_view(query(WhatIf{selection.down, selection.drain}));
-}
-
-Json selected_history(const Selection& selection, const std::string& now, std::size_t limit,
-                      const Query& query) {
+Json selected_history(const Selection& selection, std::size_t limit, ReportReader& reader) {
   GetHistory request;
   request.node = selection.history_node;
   request.vm = selection.history_vm;
-  if (const auto time = parse_time(now); time && selection.hours > 0) {
-    request.since = *time + Duration(std::chrono::hours(-selection.hours));
+  if (selection.hours > 0) {
+    request.since = reader.status()->time + Duration(std::chrono::hours(-selection.hours));
   }
   request.newest = 2 * limit;  // some may be internal
-  const ControlReply reply = query(request);
-  if (reply.payload.empty()) return {{"error", rejection_view(rejection_of(reply))}};
-  const Json history = Json::parse(reply.payload);
-  Json events = events_view(history.at("events"), limit + 1, selection.internal);
-  const bool more = events.size() > limit || history.at("more") == true;
+  const auto found = reader.history(request);
+  if (const auto* cause = std::get_if<Notice>(&found)) return {{"error", notice_view(*cause)}};
+  const auto& history = std::get<HistoryLines>(found);
+  Json events = events_view(history.lines, limit + 1, selection.internal);
+  const bool more = events.size() > limit || history.more;
   if (events.size() > limit) events.erase(limit);
   return {{"events", events}, {"empty", events.empty()}, {"more", more}};
 }
 
 // Returns the time up to which the status shows what has happened.
-std::string known_until(const Json& status) {
-  return status.contains("outdated") ? text_at(status.at("outdated").at("args"), "as_of")
-                                     : text_at(status.at("cluster"), "time");
+ClusterTime known_until(ReportReader& reader) {
+  const Notice mark = reader.outdated().value_or(Notice());
+  for (const NoticePart& part : mark.parts) {
+    if (part.kind == NoticePartKind::time) return ClusterTime{part.number};
+  }
+  return reader.status()->time;
 }
 
 // Each of the following functions adds the variables of one section of the navigation to `view`.
 
-void add_overview(const Json& status, const Selection&, const Query& query, Json& view) {
+void add_overview(const StatusReport& status, const Selection&, ReportReader& reader, Json& view) {
   const Json& alarms = view.at("summary").at("alarms");
   std::size_t entries = alarms.is_null() ? 0 : alarms.at("expanded_alarms").size();
   const Json problems = problems_view(status, kMaxExpandedGroups - entries);
   if (!problems.is_null()) entries += problems.at("groups").size();
   view["problems"] = problems;
-  view["glance"] = glance_view(status, Json::parse(query(GetStorage{}).payload));
-  const Json failovers =
-      failovers_view(Json::parse(query(GetFailovers{}).payload), known_until(status));
+  view["glance"] = glance_view(status, reader.pools());
+  const Json failovers = failovers_view(reader.failovers(), known_until(reader), 1);
   view["last_failover"] = failovers.empty() ? Json() : failovers.front();
   // These summaries would show work as in progress that may have ended.
-  if (status.contains("outdated")) view["glance"]["tasks"] = view["last_failover"] = nullptr;
+  if (reader.outdated()) view["glance"]["tasks"] = view["last_failover"] = nullptr;
   // Several problems need the room.
   if (entries <= 1) {
-    view["history"] = selected_history({.hours = 0}, "", kOverviewEvents, query);
+    view["history"] = selected_history({.hours = 0}, kOverviewEvents, reader);
     view["history"]["more"] = false;
   }
   view["is_overview"] = true;
   view["title"] = view.at("summary").at("headline");
 }
 
-void add_vm_table(const Json& status, const Selection& selection, const Query& query, Json& view) {
+void add_vm_table(const StatusReport& status, const Selection& selection, ReportReader& reader,
+                  Json& view) {
   view["filter"] = filter_view(status, selection.filter);
   view["filter"]["selector"] = selection.selector;
-  Json selected{{"vms", Json::array()}};
+  std::set<std::string> selected;
   if (!selection.selector.empty()) {
-    const ControlReply reply = query(GetVms{"", selection.selector});
-    if (reply.payload.empty()) {
-      view["filter"]["selector_error"] = rejection_view(rejection_of(reply));
+    auto found = reader.select_vms(selection.selector);
+    if (const auto* cause = std::get_if<Notice>(&found)) {
+      view["filter"]["selector_error"] = notice_view(*cause);
     } else {
-      selected = Json::parse(reply.payload);
+      selected = std::get<std::set<std::string>>(std::move(found));
     }
   }
-  view["table"] = vm_table_view(selection.selector.empty() ? status : selected, selection.filter,
-                                selection.order);
+  view["table"] = vm_table_view(status, selection.filter,
+                                selection.selector.empty() ? nullptr : &selected, selection.order);
   std::string kept;  // the filter, which the links for sorting and paging carry along
   for (const auto& [name, value] : filter_parameters(selection)) {
     kept += fmt::format("&{}={}", name, url_encode(value));
@@ -226,53 +219,59 @@ void add_vm_table(const Json& status, const Selection& selection, const Query& q
   view["kept_query"] = kept;
 }
 
-void add_nodes(const Json& status, const Selection& selection, const Query& query, Json& view) {
+void add_nodes(const StatusReport& status, const Selection& selection, ReportReader& reader,
+               Json& view) {
   view["nodes"] = nodes_view(status);
   view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
-  view["reserve"] = reserve_view(status.at("cluster").at("reserve"));
+  view["reserve"] = reserve_view(status.reserve);
   view["violations"] = violations_view(status);
   view["choices"] = node_choices(status, selection);
-  view["forecast"] = selected_forecast(selection, query);
+  view["forecast"] = selection.down.empty() && selection.drain.empty()
+                         ? Json()
+                         : forecast_view(reader.what_if(WhatIf{selection.down, selection.drain}));
 }
 
-void add_storage(const Json& status, const Selection&, const Query& query, Json& view) {
-  view["storage_page"] = storage_view(Json::parse(query(GetStorage{}).payload));
+void add_storage(const StatusReport& status, const Selection&, ReportReader& reader, Json& view) {
+  view["storage_page"] = storage_view(reader.storage());
   view["mirrors"] = mirrors_view(status);
 }
 
-void add_backups(const Json& status, const Selection&, const Query&, Json& view) {
+void add_backups(const StatusReport& status, const Selection&, ReportReader&, Json& view) {
   view["backups"] = backups_view(status);
 }
 
-void add_sites(const Json& status, const Selection&, const Query&, Json& view) {
+void add_sites(const StatusReport& status, const Selection&, ReportReader&, Json& view) {
   view["disaster_recovery"] = disaster_recovery_view(status);
 }
 
-void add_tasks(const Json& status, const Selection&, const Query& query, Json& view) {
+void add_tasks(const StatusReport& status, const Selection&, ReportReader& reader, Json& view) {
   view["operations"] = operations_view(status);
   view["has_operations"] = !view["operations"].empty();
-  view["tasks"] = tasks_view(Json::parse(query(GetTasks{}).payload));
+  view["tasks"] = tasks_view(reader.tasks());
 }
 
-void add_events(const Json& status, const Selection& selection, const Query& query, Json& view) {
-  const std::string now = status.at("cluster").at("time");
+void add_events(const StatusReport& status, const Selection& typed, ReportReader& reader,
+                Json& view) {
+  Selection selection = typed;
+  selection.history_node = resolve_typed_name(typed.history_node, status.nodes);
+  selection.history_vm = resolve_typed_name(typed.history_vm, status.vms);
   view["choices"] = node_choices(status, selection);
   view["spans"] = span_choices(selection);
   view["history_vm"] = selection.history_vm;
   view["internal"] = selection.internal;
-  view["history"] = selected_history(selection, now, kMaxPageEvents, query);
-  const Json failovers = Json::parse(query(GetFailovers{}).payload);
-  view["failovers"] = failovers_view(failovers, known_until(status));
-  const Json& detection = failovers.at("detection_ms");
-  view["detection"] = detection.is_null() ? "" : duration_text(detection);
+  view["history"] = selected_history(selection, kMaxPageEvents, reader);
+  const FailoverList list = reader.failovers();
+  view["failovers"] = failovers_view(list, known_until(reader), kMaxPageFailovers);
+  view["detection"] = list.detection == Duration(0) ? "" : format_duration(list.detection);
 }
 
 struct Section {
   std::string_view path;
   const char* title;
   const char* content;  // its template
-  void (*add)(const Json& status, const Selection& selection, const Query& query, Json& view);
+  void (*add)(const StatusReport& status, const Selection& selection, ReportReader& reader,
+              Json& view);
 };
 constexpr Section kSections[] = {{"/", "Overview", "overview.html", add_overview},
                                  {"/vms", "VMs", "vms.html", add_vm_table},
@@ -306,56 +305,55 @@ Json navigation_view(const std::string& path) {
 // its template.
 
 const char* add_error(const Notice& cause, Json& view) {
-  view["error"] = rejection_view(cause);
+  view["error"] = notice_view(cause);
   view["title"] = "Not found";
   return "missing.html";
 }
 
-const char* add_vm(const Json& status, const std::string& name, const Query& query, Json& view) {
-  const ControlReply reply = query(ExplainVm{name});
-  if (reply.payload.empty()) return add_error(rejection_of(reply), view);
-  view["vm_page"] = vm_view(status, Json::parse(reply.payload));
-  const ControlReply inventory = query(GetVms{name});
-  if (!inventory.payload.empty()) {
-    view["vm_page"].update(devices_view(Json::parse(inventory.payload).at("vms").front()));
-  }
-  const ControlReply listed = query(GetSnapshots{name});
+const char* add_vm(const StatusReport& status, const std::string& name, ReportReader& reader,
+                   Json& view) {
+  const auto found = reader.vm(name);
+  if (const auto* cause = std::get_if<Notice>(&found)) return add_error(*cause, view);
+  view["vm_page"] = vm_view(status, std::get<VmDetails>(found));
+  const auto snapshots = reader.snapshots(name);
+  const auto* listed = std::get_if<SnapshotListReport>(&snapshots);
   view["vm_page"]["disk_snapshots"] =
-      listed.payload.empty() ? Json::array() : snapshots_view(status, Json::parse(listed.payload));
-  view["has_repositories"] = !status.at("backups").at("repositories").empty();
-  view["history"] = selected_history({.history_vm = name, .hours = 0}, "", kObjectEvents, query);
+      listed == nullptr ? Json::array() : snapshots_view(status, *listed);
+  view["has_repositories"] = !status.backups.repositories.empty();
+  view["history"] = selected_history({.history_vm = name, .hours = 0}, kObjectEvents, reader);
   view["title"] = name;
   return "vm.html";
 }
 
-const char* add_console(const Json& status, const std::string& name, const Query& query,
+const char* add_console(const StatusReport& status, const std::string& name, ReportReader& reader,
                         Json& view) {
-  const char* otherwise = add_vm(status, name, query, view);
+  const char* otherwise = add_vm(status, name, reader, view);
   return view.contains("error") || view.at("with_actions") == false ? otherwise : "console.html";
 }
 
-std::vector<std::string> names_of_nodes(const Json& status) {
+std::vector<std::string> names_of_nodes(const StatusReport& status) {
   std::vector<std::string> names;
-  for (const Json& node : status.at("nodes")) names.push_back(node.at("name"));
+  for (const NodeReport& node : status.nodes) names.push_back(node.name);
   return names;
 }
 
-const char* add_node(const Json& status, const std::string& name, const Query& query, Json& view) {
+const char* add_node(const StatusReport& status, const std::string& name, ReportReader& reader,
+                     Json& view) {
   view["node_page"] = node_view(status, name);
   if (view["node_page"].is_null()) {
     return add_error(notice::unknown_node(name, names_of_nodes(status)), view);
   }
-  view["history"] = selected_history({.history_node = name, .hours = 0}, "", kObjectEvents, query);
+  view["history"] = selected_history({.history_node = name, .hours = 0}, kObjectEvents, reader);
   view["title"] = name;
   return "node.html";
 }
 
 // `action` is a path below the root of the API, such as "vms/web1/stop", or is "vms" for the
 // selection in `given`.
-const char* add_confirmation(const Json& status, const std::string& action, const Arguments& given,
-                             const Query& query, ActionChecks& checks, Json& view) {
+const char* add_confirmation(const std::string& action, const Arguments& given,
+                             ReportReader& reader, ActionChecks& checks, Json& view) {
   if (action == "vms" && view.at("with_actions") == true) {
-    const Json selection = selection_view(given, status, checks);
+    const Json selection = selection_view(given, reader, checks);
     if (selection.is_null()) return add_error(notice::page_nothing_to_confirm(), view);
     view["selection"] = selection;
     view["title"] = text_at(selection, "title") + ": " + text_at(selection, "selected");
@@ -363,21 +361,21 @@ const char* add_confirmation(const Json& status, const std::string& action, cons
   }
   const auto target = find_action(fmt::format("{}/{}", kApiRoot, action));
   if (target && view.at("with_actions") == true) {
-    view["confirmation"] = confirmation_view(*target, given, status, query, checks);
+    view["confirmation"] = confirmation_view(*target, given, reader, checks);
   }
   if (view["confirmation"].is_null()) return add_error(notice::page_nothing_to_confirm(), view);
   view["confirmation"]["path"] = "/" + action;
-  view["title"] = fmt::format("{}: {}", target->action->title, target->subject);
+  view["title"] = text_at(view.at("confirmation"), "heading");
   return "confirm.html";
 }
 
 // Returns the nodes that the page offers when `local` no longer responds, the online ones first.
-std::string other_nodes(const Json& status, const std::string& local) {
+std::string other_nodes(const StatusReport& status, const std::string& local) {
   std::string names;
   for (const bool online : {true, false}) {
-    for (const Json& node : status.at("nodes")) {
-      if ((enum_at<NodeStatus>(node, "state") == NodeStatus::online) != online) continue;
-      if (node.at("name") != local) add_to_list(names, text_at(node, "name"), " ");
+    for (const NodeReport& node : status.nodes) {
+      if ((node.state == NodeStatus::online) != online) continue;
+      if (node.name != local) add_to_list(names, node.name, " ");
     }
   }
   return names;
@@ -413,47 +411,42 @@ bool Page::shows_status(const std::string& path) {
          path.starts_with(kConsolePath);
 }
 
-HttpResponse Page::get(const HttpRequest& request, const Query& query) {
-  ControlReply reply = query(GetStatus{});
-  if (reply.payload.empty()) {
-    return {503, "text/plain; charset=utf-8", render(rejection_of(reply)) + "\n"};
-  }
-  const std::optional<Notice> mark = outdated_mark_of(reply);
-  const Json status = Json::parse(with_outdated_key(std::move(reply.payload), mark));
-  const Json& cluster = status.at("cluster");
-  const std::string cluster_name = cluster.at("name");
+bool Page::has_forecast(const HttpRequest& request) {
+  const Selection selection = selection_of(request);
+  return request.path.starts_with(kConfirmPath) || !selection.down.empty() ||
+         !selection.drain.empty();
+}
+
+HttpResponse Page::get(const HttpRequest& request, ReportReader& reader) {
+  const auto shared = reader.status();
+  const StatusReport& status = *shared;
+  const std::string& path = request.path;
   Json view;
   view["served_by"] = node_;
-  if (mark) view["outdated_page"] = rejection_view(*mark);
+  view["outdated_page"] = notice_view(reader.outdated());
   view["with_actions"] = with_actions_;
   view["needs_login"] = request.needs_login;
   view["with_login"] = with_actions_ || request.needs_login;
   view["other_nodes"] = other_nodes(status, node_);
-  view["time"] = clock_of(text_at(cluster, "time"));
-  view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
-  view["summary"] = summary_view(status);
-  const std::string& path = request.path;
+  view["time"] = clock_of(status.time);
+  view["name"] = status.name.empty() ? "clusterd" : status.name;
+  view["summary"] = summary_view(status, path == "/");  // the other pages show only the headline
   view["navigation"] = navigation_view(path);
-  ActionChecks checks(query);
+  ActionChecks checks(reader);
   const char* content = nullptr;
   if (const Section* section = find_section(path == kVmPath ? "/vms" : path)) {
     view["title"] = section->title;
-    section->add(status, selection_of(request), query, view);
+    section->add(status, selection_of(request), reader, view);
     content = section->content;
   } else if (path.starts_with(kConfirmPath)) {
     const Arguments given(request.query);
-    content =
-        add_confirmation(status, path.substr(kConfirmPath.size()), given, query, checks, view);
+    content = add_confirmation(path.substr(kConfirmPath.size()), given, reader, checks, view);
   } else if (path.starts_with(kConsolePath)) {
-    content = add_console(status, path.substr(kConsolePath.size()), query, view);
+    content = add_console(status, path.substr(kConsolePath.size()), reader, view);
   } else if (path.starts_with(kNodePath)) {
-    content = add_node(status, path.substr(kNodePath.size()), query, view);
+    content = add_node(status, path.substr(kNodePath.size()), reader, view);
   } else {
-    content = add_vm(status, path.substr(kVmPath.size()), query, view);
-  }
-  // The other pages show only the headline, so the buttons of these would be checked in vain.
-  if (!view.contains("is_overview")) {
-    view["summary"].update({{"advice", nullptr}, {"alarms", nullptr}, {"acknowledged", nullptr}});
+    content = add_vm(status, path.substr(kVmPath.size()), reader, view);
   }
   if (with_actions_) add_buttons(view, status, request.bindings, checks);
   link_advice(view, path, with_actions_ ? &checks : nullptr);

@@ -8,10 +8,13 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_schemas.h"
 #include "clusterd/codec/outdated_mark.h"
+#include "clusterd/model/api/query_cost.h"
+#include "clusterd/model/config/query_digests.h"
 #include "clusterd/notices/access.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/runtime.h"
 #include "clusterd/web/actions.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
@@ -28,6 +31,7 @@ constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/actions.js", "text/javascript; charset=utf-8"},
                            {"/login.js", "text/javascript; charset=utf-8"},
                            {"/vms.js", "text/javascript; charset=utf-8"},
+                           {"/points.js", "text/javascript; charset=utf-8"},
                            {"/load.js", "text/javascript; charset=utf-8"},
                            {"/console.js", "text/javascript; charset=utf-8"},
                            {"/icon.svg", "image/svg+xml"}};
@@ -129,21 +133,28 @@ HttpResponse Site::get_without_login(const HttpRequest& request) {
   return api_error(401, notice::access_login_required());
 }
 
+std::string Site::slow_kind(const HttpRequest& request) {
+  if (Page::shows_status(request.path)) return Page::has_forecast(request) ? "forecast" : "page";
+  const auto query = api_request(request);
+  const auto* valid = std::get_if<ControlRequest>(&query);
+  return valid == nullptr || is_quick_query(*valid) ? "" : std::to_string(valid->index());
+}
+
 HttpResponse Site::get(const HttpRequest& request) {
-  if (Page::shows_status(request.path)) return page_.get(request, take_snapshot_(request.bindings));
+  if (Page::shows_status(request.path)) {
+    if (const auto reader = take_snapshot_(request.bindings)) return page_.get(request, *reader);
+    return {503, "text/plain; charset=utf-8", render(notice::main_loop_unresponsive()) + "\n"};
+  }
   if (auto file = static_file(request.path)) return std::move(*file);
   if (request.path == kStream) return open_stream(request);
   if (!request.path.starts_with("/api/")) {
     return {404, "text/plain; charset=utf-8", "Not found. The web console is at /\n"};
   }
-  return std::visit(overloaded{[](const HttpResponse& error) { return error; },
-                               [&](const ControlRequest& query) {
-                                 ControlReply reply = take_snapshot_(request.bindings)(query);
-                                 const auto mark = outdated_mark_of(reply);
-                                 return with_outdated_mark(api_response(request, std::move(reply)),
-                                                           mark);
-                               }},
-                    api_request(request));
+  const auto query = api_request(request);
+  if (const auto* error = std::get_if<HttpResponse>(&query)) return *error;
+  const auto reader = take_snapshot_(request.bindings);
+  if (!reader) return api_error(503, notice::main_loop_unresponsive());
+  return api_response(request, std::get<ControlRequest>(query), *reader);
 }
 
 // The stream begins with the next event, unless the client names the last event that it received.
@@ -161,24 +172,29 @@ HttpResponse Site::open_stream(const HttpRequest& request) {
 std::uint64_t Site::last_event() {
   GetHistory last;
   last.newest = 1;
-  const auto history = nlohmann::json::parse(take_snapshot_({})(last).payload, nullptr, false);
-  if (history.is_discarded() || history.at("events").empty()) return 0;
-  return history.at("events").back().at("sequence").get<std::uint64_t>();
+  const auto reader = take_snapshot_({});
+  if (!reader) return 0;
+  const auto found = reader->history(last);
+  const auto* history = std::get_if<HistoryLines>(&found);
+  return history == nullptr || history->lines.empty() ? 0 : history->lines.back().sequence;
 }
 
 std::string Site::events_after(std::uint64_t& seen, const Bindings& bindings) {
   // A stream also passes the events that are hidden, or each update would search them again.
   const std::uint64_t searched = reads_all_vms(bindings) ? 0 : last_event();
-  const ControlReply reply = take_snapshot_(bindings)(GetHistory{seen, {}, "", "", {}, 0});
-  if (reply.payload.empty()) return {};
-  const auto history = nlohmann::ordered_json::parse(reply.payload);
+  const auto reader = take_snapshot_(bindings);
+  if (!reader) return {};
+  const auto found = reader->history(GetHistory{seen, {}, "", "", {}, 0});
+  const auto* history = std::get_if<HistoryLines>(&found);
+  if (history == nullptr) return {};
   std::string text;
-  for (const auto& event : history.at("events")) {
-    seen = event.at("sequence");
-    text += fmt::format("event: history\nid: {}\ndata: {}\n\n", seen, event.dump());
+  for (const HistoryLine& event : history->lines) {
+    seen = event.sequence;
+    text += fmt::format("event: history\nid: {}\ndata: {}\n\n", seen, event.json);
   }
-  if (history.at("more") == false) seen = std::max(seen, searched);
-  if (const auto mark = outdated_mark_of(reply)) {
+  hide_query_digests(text);
+  if (!history->more) seen = std::max(seen, searched);
+  if (const auto mark = reader->outdated()) {
     text += fmt::format("event: outdated\ndata: {}\n\n", with_outdated_key("{}", mark));
   }
   return text;

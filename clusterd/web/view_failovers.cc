@@ -2,39 +2,45 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
+#include <optional>
+#include <string_view>
+#include <tuple>
+#include <utility>
 
-#include "clusterd/base/rfc3339.h"
-#include "clusterd/base/text.h"
 #include "clusterd/model/api/recovery_report.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/web/format.h"
+#include "clusterd/web/shown_rows.h"
 #include "clusterd/web/view.h"
 
 namespace clusterd::web {
 namespace {
 
-constexpr std::size_t kMaxShownFailovers = 5;
-constexpr std::size_t kMaxVmRows = 12;  // per failover
+constexpr std::size_t kMaxTimelineRows = 12;  // of nodes, and of VMs, in one failover
+// A failover that has recorded no step for this long is waiting for capacity or for an operator.
+constexpr Duration kTimelineStall = std::chrono::minutes(2);
 
-// The time axis of one failover, in milliseconds from the new ring. It ends shortly after the last
-// VM became active. Guests answer much later, so their bars are clipped.
+// The time axis of one failover, from the new ring to shortly after `last`. Longer bars, such as
+// those of booting guests, are clipped.
 class Axis {
  public:
-  explicit Axis(std::int64_t last) : end_(std::max<std::int64_t>(100, last * 5 / 4)) {}
+  explicit Axis(Duration last) : end_(std::max<std::int64_t>(100, last.count() * 5 / 4)) {}
 
-  [[nodiscard]] Json bar(const char* kind, std::int64_t from, std::int64_t to) const {
-    const double begin = percent(from);
-    return {{"kind", kind}, {"x", begin}, {"width", std::max(0.4, percent(to) - begin)}};
+  [[nodiscard]] Json bar(const char* kind, Duration from, Duration to) const {
+    const double begin = percent(from.count());
+    return {{"kind", kind}, {"x", begin}, {"width", std::max(0.4, percent(to.count()) - begin)}};
   }
 
   [[nodiscard]] Json ticks() const {
-    static constexpr std::array<std::int64_t, 11> kSteps = {
-        50, 100, 200, 500, 1000, 2000, 5000, 10'000, 30'000, 60'000, 300'000};
-    const auto* step = std::find_if(kSteps.begin(), kSteps.end() - 1,
-                                    [&](std::int64_t ms) { return end_ / ms < 6; });
+    static constexpr std::array<std::int64_t, 13> kSteps = {
+        50, 100, 200, 500, 1000, 2000, 5000, 10'000, 30'000, 60'000, 300'000, 900'000, 3'600'000};
+    const auto fits = [&](std::int64_t ms) { return end_ / ms < 6; };
+    std::int64_t step = *std::find_if(kSteps.begin(), kSteps.end() - 1, fits);
+    while (!fits(step)) step *= 2;
     Json ticks = Json::array();
-    for (std::int64_t at = 0; at <= end_ && ticks.size() < 20; at += *step) {
-      ticks.push_back({{"x", percent(at)}, {"text", duration_text(at)}});
+    for (std::int64_t at = 0; at <= end_; at += step) {
+      ticks.push_back({{"x", percent(at)}, {"text", format_duration(Duration(at))}});
     }
     return ticks;
   }
@@ -42,33 +48,56 @@ class Axis {
  private:
   [[nodiscard]] double percent(std::int64_t ms) const {
     const double share = 1000.0 * static_cast<double>(ms) / static_cast<double>(end_);
-    return std::clamp(static_cast<double>(static_cast<int>(share)) / 10, 0.0, 100.0);
+    return static_cast<double>(static_cast<int>(std::clamp(share, 0.0, 1000.0))) / 10;
   }
   std::int64_t end_;
 };
 
-std::optional<std::int64_t> ms_of(const Json& json, const char* key) {
-  const Json& value = json.at(key);
-  return value.is_null() ? std::nullopt : std::optional(value.get<std::int64_t>());
-}
-
-std::string phase_text(std::optional<std::int64_t> at) {
-  return at ? duration_text(*at) : "not reached";
-}
-
-Json fence_row(const Json& lost, std::int64_t installed, std::int64_t now, const Axis& axis) {
-  const auto fenced = ms_of(lost, "fenced_ms");
-  std::string when = fenced ? duration_text(*fenced) : "not confirmed dead";
-  if (const auto found_off = ms_of(lost, "found_off_ms"); found_off && *found_off < 0) {
-    when += fmt::format(" (found powered off at {})", duration_text(*found_off));
+std::optional<Duration> failover_phase(const FailoverReport& record, std::string_view name) {
+  for (const FailoverPhase& phase : record.phases) {
+    if (phase.name == name) return phase.at;
   }
-  return {{"subject", text_at(lost, "node") + (fenced ? " confirmed dead" : " lost")},
-          {"bars", Json::array({axis.bar("fence", installed, fenced.value_or(now))})},
+  return std::nullopt;
+}
+
+std::string phase_text(std::optional<Duration> at) {
+  return at ? format_duration(*at) : "not reached";
+}
+
+// Returns the time of the latest fence, placement or start.
+Duration last_failover_step(const FailoverReport& record) {
+  Duration last = failover_phase(record, "view_installed").value_or(Duration(0));
+  for (const FailoverReport::Node& lost : record.lost) {
+    last = std::max(last, lost.fenced.value_or(last));
+  }
+  for (const FailoverReport::Vm& vm : record.vms) {
+    last = std::max({last, vm.planned.value_or(last), vm.active.value_or(last)});
+  }
+  return last;
+}
+
+// Returns whether a fence or a start has not ended. A VM without a node has no start.
+bool has_open_failover_step(const FailoverReport& record) {
+  return std::ranges::any_of(record.lost, [](const auto& lost) { return !lost.fenced; }) ||
+         std::ranges::any_of(record.vms, [](const auto& vm) {
+           return vm.state == RecoveryState::down && vm.planned;
+         });
+}
+
+Json fence_row(const FailoverReport::Node& lost, Duration installed, Duration now,
+               const Axis& axis) {
+  std::string when = lost.fenced ? format_duration(*lost.fenced) : "not confirmed dead";
+  if (lost.found_off && *lost.found_off < Duration(0)) {
+    when += fmt::format(" (found powered off at {})", format_duration(*lost.found_off));
+  }
+  return {{"subject", lost.node + (lost.fenced ? " confirmed dead" : " lost")},
+          {"state", lost.fenced ? "dead" : "lost"},
+          {"bars", Json::array({axis.bar("fence", installed, lost.fenced.value_or(now))})},
           {"when", when}};
 }
 
-std::string guest_text(const Json& vm) {
-  switch (enum_at<RecoveryState>(vm, "state")) {
+std::string guest_text(const FailoverReport::Vm& vm) {
+  switch (vm.state) {
     case RecoveryState::down:
       return "down";
     case RecoveryState::not_healthy:
@@ -86,63 +115,79 @@ std::string guest_text(const Json& vm) {
     case RecoveryState::healthy:
       break;
   }
-  return "healthy " + phase_text(ms_of(vm, "healthy_ms"));
+  return "healthy " + phase_text(vm.healthy);
 }
 
-Json vm_row(const Json& vm, std::int64_t now, const Axis& axis) {
-  const auto planned = ms_of(vm, "planned_ms");
-  const auto active = ms_of(vm, "active_ms");
-  const bool is_open = enum_at<RecoveryState>(vm, "state") <= RecoveryState::booting;
-  const auto booted = is_open ? std::optional(now) : ms_of(vm, "healthy_ms");
+Json recovery_row(const FailoverReport::Vm& vm, Duration now, const Axis& axis) {
+  const bool is_open = vm.state <= RecoveryState::booting;
+  const std::optional<Duration> booted = is_open ? std::optional(now) : vm.healthy;
   Json bars = Json::array();
-  if (planned) bars.push_back(axis.bar("start", *planned, active.value_or(now)));
-  if (active && booted) bars.push_back(axis.bar("boot", *active, *booted));
-  std::string subject = vm.at("vm");
-  if (!vm.at("to").is_null()) subject += " on " + text_at(vm, "to");
-  return {{"subject", subject},
-          {"bars", bars},
-          {"when", (active ? duration_text(*active) + ", " : "") + guest_text(vm)}};
+  if (vm.planned) {
+    bars.push_back(axis.bar("start", *vm.planned, vm.active.value_or(is_open ? now : *vm.planned)));
+  }
+  if (vm.active && booted) bars.push_back(axis.bar("boot", *vm.active, *booted));
+  return {{"subject", vm.to.empty() ? vm.vm : vm.vm + " on " + vm.to},
+          {"state", yaml_value(vm.state)},
+          {"bars", std::move(bars)},
+          {"when", (vm.active ? format_duration(*vm.active) + ", " : "") + guest_text(vm)}};
 }
 
-// `detection` is the longest time in milliseconds from a failure to the new ring, if it is known.
-std::vector<NamedRecovery> recoveries_in(const Json& record,
-                                         std::optional<std::int64_t> detection) {
+// Returns the VMs that have not recovered, followed by the slowest others in the order of their
+// starts.
+std::vector<const FailoverReport::Vm*> shown_recoveries(const FailoverReport& record) {
+  const auto severity = [](const FailoverReport::Vm& vm) {
+    return std::min(vm.state, RecoveryState::unrecorded);
+  };
+  auto shown = lowest_ranked(record.vms, kMaxTimelineRows, [&](const FailoverReport::Vm& vm) {
+    return std::pair(severity(vm), -vm.active.value_or(Duration(0)).count());
+  });
+  std::ranges::sort(shown, {}, [&](const FailoverReport::Vm* vm) {
+    return std::tuple(severity(*vm), vm->active.value_or(Duration(0)).count(), vm);
+  });
+  return shown;
+}
+
+// `detection` is the longest time from a failure to the new ring, if it is known.
+std::vector<NamedRecovery> recoveries_in(const FailoverReport& record,
+                                         std::optional<Duration> detection) {
   std::vector<NamedRecovery> vms;
-  for (const Json& vm : record.at("vms")) {
-    vms.push_back({text_at(vm, "vm"), enum_at<RecoveryState>(vm, "state")});
-    if (const auto healthy = ms_of(vm, "healthy_ms")) {
-      vms.back().healthy_after = Duration(*healthy + detection.value_or(0));
-    }
+  vms.reserve(record.vms.size());
+  for (const FailoverReport::Vm& vm : record.vms) {
+    vms.push_back({vm.vm, vm.state});
+    if (vm.healthy) vms.back().healthy_after = *vm.healthy + detection.value_or(Duration(0));
   }
   return vms;
 }
 
 // Returns the code and the text of a failover's result.
-std::pair<const char*, std::string> failover_result(const Json& record,
-                                                    const std::vector<NamedRecovery>& guests,
-                                                    std::optional<std::int64_t> detection) {
-  if (guests.empty() && record.at("done")) return {"no_vms", "no VM was affected"};
-  if (guests.empty()) return {"incomplete", "the failover is in progress"};
-  const std::string vms = count_text(guests.size(), "VM", "VMs");
-  const RecoveryState worst = std::ranges::min_element(guests, {}, &NamedRecovery::state)->state;
+std::pair<const char*, std::string> failover_result(const FailoverReport& record, bool stalled,
+                                                    std::optional<Duration> detection) {
+  if (record.vms.empty() && record.done) return {"no_vms", "no VM was affected"};
+  RecoveryState worst = record.vms.empty() ? RecoveryState::down : RecoveryState::healthy;
+  bool boots = false;
+  for (const FailoverReport::Vm& vm : record.vms) {
+    worst = std::min(worst, vm.state);
+    boots = boots || vm.state == RecoveryState::booting;
+  }
   if (worst < RecoveryState::unrecorded) {
-    return {"incomplete",
-            record.at("done") ? "the failover is incomplete" : "the failover is in progress"};
+    const bool proceeds = !record.done && (boots || !stalled);
+    return {"incomplete", proceeds ? "the failover is in progress" : "the failover is incomplete"};
   }
   const bool recovered = worst == RecoveryState::healthy;
   const char* code = recovered ? "recovered" : "unchecked";
-  const std::string result = vms + (recovered ? " recovered" : " running again");
-  const auto last = ms_of(record.at("phases_ms"), recovered ? "healthy" : "last_active");
+  const std::string result =
+      count_text(record.vms.size(), "VM", "VMs") + (recovered ? " recovered" : " running again");
+  const auto last = failover_phase(record, recovered ? "healthy" : "last_active");
   if (!last) return {code, "the failover has finished"};
   if (!detection) {
-    return {code,
-            fmt::format("{} in {}, plus an unknown detection time", result, duration_text(*last))};
+    return {code, fmt::format("{} in {}, plus an unknown detection time", result,
+                              format_duration(*last))};
   }
   return {code, fmt::format("{} within {}, including {} for detection", result,
-                            duration_text(*detection + *last), duration_text(*detection))};
+                            format_duration(*detection + *last), format_duration(*detection))};
 }
 
-Json phases_view(const Json& record) {
+Json phases_view(const FailoverReport& record) {
   static constexpr std::pair<const char*, const char*> kPhases[] = {
       {"ring", "Failure detected"},
       {"view_installed", "Membership agreed"},
@@ -155,62 +200,55 @@ Json phases_view(const Json& record) {
       {"healthy", "All guests healthy"}};
   Json phases = Json::array();
   for (const auto& [key, label] : kPhases) {
-    phases.push_back({{"label", label}, {"text", phase_text(ms_of(record.at("phases_ms"), key))}});
+    phases.push_back({{"label", label}, {"text", phase_text(failover_phase(record, key))}});
   }
   return phases;
 }
 
-Json failover_view(const Json& record, ClusterTime now, std::optional<std::int64_t> detection) {
-  const std::string ring = record.at("ring_at");
-  const std::int64_t age = (now - parse_time(ring).value_or(now)).count();
-  const std::int64_t installed = ms_of(record.at("phases_ms"), "view_installed").value_or(0);
-  std::vector<Json> vms = record.at("vms");
-  const auto active_at = [&](const Json& vm) { return ms_of(vm, "active_ms").value_or(age); };
-  // The last rows are shown, so they have the VMs that have not recovered.
-  const auto rank = [&](const Json& vm) {
-    return std::pair(enum_at<RecoveryState>(vm, "state") < RecoveryState::unrecorded,
-                     active_at(vm));
-  };
-  std::stable_sort(vms.begin(), vms.end(),
-                   [&](const Json& a, const Json& b) { return rank(a) < rank(b); });
-  std::int64_t last = installed;
-  for (const Json& lost : record.at("lost")) {
-    last = std::max(last, ms_of(lost, "fenced_ms").value_or(age));
-  }
-  for (const Json& vm : vms) last = std::max(last, active_at(vm));
-  const Axis axis(last);
+Json failover_view(const FailoverReport& record, ClusterTime now,
+                   std::optional<Duration> detection) {
+  const Duration last = last_failover_step(record);
+  const Duration age = std::max(now - record.ring, last);
+  const bool stalled = age - last > kTimelineStall;
+  // An axis that followed a stalled step would grow for ever, and shrink all other bars to nothing.
+  const Axis axis(!stalled && has_open_failover_step(record) ? age : last);
+  const Duration installed = failover_phase(record, "view_installed").value_or(Duration(0));
   Json rows = Json::array();
-  std::string nodes;
-  for (const Json& lost : record.at("lost")) {
-    rows.push_back(fence_row(lost, installed, age, axis));
-    add_to_list(nodes, text_at(lost, "node"));
+  for (const FailoverReport::Node* lost : lowest_ranked(
+           record.lost, kMaxTimelineRows, [](const auto& one) { return one.fenced.has_value(); })) {
+    rows.push_back(fence_row(*lost, installed, age, axis));
   }
-  const std::size_t omitted = vms.size() > kMaxVmRows ? vms.size() - kMaxVmRows : 0;
-  for (std::size_t i = omitted; i < vms.size(); ++i) rows.push_back(vm_row(vms[i], age, axis));
-  const std::vector<NamedRecovery> guests = recoveries_in(record, detection);
-  const auto [code, result] = failover_result(record, guests, detection);
-  return {{"id", record.at("id")},
-          {"code", code},
-          {"headline", fmt::format("{} lost: {}", nodes, result)},
-          {"guests", guests.empty() ? "" : render(summarize_recoveries(guests))},
-          {"day", day_of(ring)},
-          {"clock", clock_of(ring)},
-          {"ticks", axis.ticks()},
-          {"rows", rows},
-          {"omitted", omitted == 0 ? "" : count_text(omitted, "earlier VM is", "earlier VMs are")},
-          {"phases", phases_view(record)}};
+  for (const FailoverReport::Vm* vm : shown_recoveries(record)) {
+    rows.push_back(recovery_row(*vm, age, axis));
+  }
+  const std::size_t omitted = record.lost.size() + record.vms.size() - rows.size();
+  std::vector<std::string> nodes;
+  for (const FailoverReport::Node& lost : record.lost) nodes.push_back(lost.node);
+  const auto [code, result] = failover_result(record, stalled, detection);
+  const std::string guests =
+      record.vms.empty() ? "" : render(summarize_recoveries(recoveries_in(record, detection)));
+  return {
+      {"id", record.id},
+      {"code", code},
+      {"headline", fmt::format("{} lost: {}", prose_list(nodes), result)},
+      {"guests", guests},
+      {"day", day_of(record.ring)},
+      {"clock", clock_of(record.ring)},
+      {"ticks", axis.ticks()},
+      {"rows", std::move(rows)},
+      {"omitted", omitted_text(omitted, "row", "rows", fmt::format("failover show {}", record.id))},
+      {"phases", phases_view(record)}};
 }
 
 }  // namespace
 
-Json failovers_view(const Json& failovers, const std::string& now) {
-  const ClusterTime time = parse_time(now).value_or(ClusterTime{});
-  const Json& records = failovers.at("failovers");
+Json failovers_view(const FailoverList& list, ClusterTime now, std::size_t limit) {
   Json views = Json::array();
-  for (auto record = records.rbegin(); record != records.rend(); ++record) {
-    if (views.size() == kMaxShownFailovers) break;
-    const auto own = ms_of(*record, "detection_ms");
-    views.push_back(failover_view(*record, time, own ? own : ms_of(failovers, "detection_ms")));
+  const auto& records = list.failovers;
+  for (auto record = records.rbegin(); record != records.rend() && views.size() < limit; ++record) {
+    std::optional<Duration> detection = record->detection;
+    if (!detection && list.detection != Duration(0)) detection = list.detection;
+    views.push_back(failover_view(*record, now, detection));
   }
   return views;
 }

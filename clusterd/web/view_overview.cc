@@ -3,12 +3,16 @@
 
 #include <algorithm>
 #include <map>
+#include <string_view>
 
 #include "clusterd/base/text.h"
 #include "clusterd/model/api/recovery_report.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
+#include "clusterd/web/view_nodes.h"
+#include "clusterd/web/view_operations.h"
+#include "clusterd/web/view_reserve.h"
 
 namespace clusterd::web {
 namespace {
@@ -31,51 +35,49 @@ Json worst_rows(Json::array_t rows, std::size_t limit) {
   return {{"rows", rows}, {"omitted", omitted == 0 ? Json() : Json(omitted)}};
 }
 
-// Returns a text such as "3 online, 1 dead".
-std::string state_counts(const Json& objects) {
-  std::map<std::string, std::size_t> counts;
-  for (const Json& object : objects) ++counts[text_at(object, "state")];
+// Returns a text such as "1 dead, 3 online".
+template <class Report>
+std::string state_counts(const std::vector<Report>& reports) {
+  std::map<std::string_view, std::size_t> counts;
+  for (const Report& report : reports) ++counts[public_name(report.state)];
   std::string text;
-  for (const auto& [state, count] : counts)
-    add_to_list(text, fmt::format("{}\u00a0{}", count, state));
-  std::ranges::replace(text, '_', ' ');
+  for (const auto& [state, count] : counts) {
+    add_to_list(text, fmt::format("{}\u00a0{}", count, as_words(state)));
+  }
   return text;
 }
 
-Json nodes_glance(const Json& status) {
+Json nodes_glance(const StatusReport& status) {
   Json::array_t rows;
-  for (const Json& node : nodes_view(status)) {
-    rows.push_back(
-        {{"name", node.at("name")}, {"tone", node.at("tone")}, {"label", node.at("label")}});
+  for (const NodeReport& node : status.nodes) {
+    rows.push_back({{"name", node.name},
+                    {"tone", css_class(node_tone(status, node))},
+                    {"label", node_label(node)}});
   }
   Json view = worst_rows(std::move(rows), kMaxGlanceNodes);
-  view["text"] = state_counts(status.at("nodes"));
+  view["text"] = state_counts(status.nodes);
   return view;
 }
 
-Json storage_glance(const Json& status, const Json& storage) {
-  const Json all = storage_view(storage);
-  if (all.is_null() && status.at("mirrors").empty()) return nullptr;
+Json storage_glance(const StatusReport& status, const StorageReport& storage) {
+  // The overview shows nothing about the volumes.
+  const Json all = storage_view(StorageReport{.synced = storage.synced, .pools = storage.pools});
+  if (all.is_null() && status.mirrors.empty()) return nullptr;
   Json::array_t pools;
   if (!all.is_null()) pools = all.at("pools").get<Json::array_t>();
   std::ranges::stable_sort(pools, std::greater{},
                            [](const Json& pool) { return pool.at("percent").get<int>(); });
   Json view = worst_rows(std::move(pools), kMaxGlanceRows);
-  view["mirror_states"] = state_counts(status.at("mirrors"));
+  view["mirror_states"] = state_counts(status.mirrors);
   return view;
 }
 
 // Returns a line for each plan that has recently brought VMs to this site.
-Json arrivals_glance(const Json& status) {
+Json arrivals_glance(const StatusReport& status) {
   std::map<std::string, std::vector<NamedRecovery>> by_plan;
-  for (const Json& vm : status.at("vms")) {
-    const Json& recovery = vm.at("recovery");
-    if (recovery.is_null() || recovery.at("plan").is_null()) continue;
-    NamedRecovery named{text_at(vm, "name"), enum_at<RecoveryState>(recovery, "state")};
-    if (const Json& after = recovery.at("healthy_after_ms"); !after.is_null()) {
-      named.healthy_after = Duration(after.get<std::int64_t>());
-    }
-    by_plan[text_at(recovery, "plan")].push_back(std::move(named));
+  for (const VmReport& vm : status.vms) {
+    if (!vm.recovery || vm.recovery->plan.empty()) continue;
+    by_plan[vm.recovery->plan].push_back({vm.name, vm.recovery->state, vm.recovery->healthy_after});
   }
   if (by_plan.empty()) return nullptr;
   Json::array_t rows;
@@ -90,7 +92,7 @@ Json arrivals_glance(const Json& status) {
   return worst_rows(std::move(rows), kMaxGlanceRows);
 }
 
-Json sites_glance(const Json& status) {
+Json sites_glance(const StatusReport& status) {
   const Json recovery = disaster_recovery_view(status);
   if (recovery.is_null()) return nullptr;
   Json::array_t rows;
@@ -99,24 +101,24 @@ Json sites_glance(const Json& status) {
     rows.push_back({{"tone", site.at("tone")}, {"text", text}});
   }
   for (const Json& plan : recovery.at("plans")) {
-    const auto text = fmt::format("Plan {}: {}", text_at(plan, "name"), text_at(plan, "state"));
+    const auto text =
+        fmt::format("Plan {}: {}", text_at(plan, "name"), as_words(text_at(plan, "state")));
     rows.push_back({{"tone", plan.at("tone")}, {"text", text}});
   }
   return worst_rows(std::move(rows), kMaxGlanceRows);
 }
 
-Json tasks_glance(const Json& status) {
+Json tasks_glance(const StatusReport& status) {
   Json::array_t rows;
-  for (const Json& operation : operations_view(status)) {
-    const std::size_t vms = operation.at("count");
+  for (const OperationGroup& group : group_operations(status)) {
+    const std::size_t vms = group.vms.size();
     rows.push_back({{"tone", css_class(Tone::busy)},
-                    {"kind", operation.at("kind")},
-                    {"node", operation.at("node")},
-                    {"text", text_at(operation, "label") +
-                                 (vms == 0 ? "" : ": " + count_text(vms, "VM", "VMs"))}});
+                    {"kind", name_of(group.oldest->kind)},
+                    {"node", group.oldest->node},
+                    {"text", group.label + (vms == 0 ? "" : ": " + count_text(vms, "VM", "VMs"))}});
   }
   std::size_t open = 0;
-  for (const Json& task : status.at("tasks")) open += task.at("ended").is_null() ? 1U : 0U;
+  for (const TaskReport& task : status.tasks) open += task.task.ended ? 0U : 1U;
   const bool idle = rows.empty() && open == 0;
   Json view = worst_rows(std::move(rows), kMaxGlanceRows);
   view["text"] = idle        ? "None in progress"
@@ -127,14 +129,14 @@ Json tasks_glance(const Json& status) {
 
 }  // namespace
 
-Json glance_view(const Json& status, const Json& storage) {
+Json glance_view(const StatusReport& status, const StorageReport& storage) {
   const Json backups = backups_view(status);
-  const std::size_t violated = status.at("violations").size();
+  const std::size_t violated = status.scheduling.violations.size();
   return {
-      {"vms", status.at("vms").empty() ? "None is declared" : state_counts(status.at("vms"))},
+      {"vms", status.vms.empty() ? "None is declared" : state_counts(status.vms)},
       {"violated", violated == 0 ? "" : count_text(violated, "violated rule", "violated rules")},
       {"nodes", nodes_glance(status)},
-      {"reserve", reserve_view(status.at("cluster").at("reserve"))},
+      {"reserve", reserve_glance(status.reserve)},
       {"storage", storage_glance(status, storage)},
       {"backups", backups.is_null()
                       ? Json()

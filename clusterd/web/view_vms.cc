@@ -1,95 +1,96 @@
-// The views of the table of VMs, of the page of one VM, and of the page of one node.
+// The views of the table of VMs and of the page of one VM.
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
+#include <cstdint>
 #include <cstring>
+#include <map>
+#include <string_view>
+#include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/web/advice.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
+#include "clusterd/web/view_points.h"
 
 namespace clusterd::web {
 namespace {
 
 constexpr std::size_t kRowsPerPage = 100;
 
-// A column is sorted by a number, then by a text, and then by the name of the VM.
-using SortKey = std::pair<std::int64_t, std::string>;
-struct Column {
+// A column is sorted by these members, and then by the name of the VM. They point into its report.
+struct VmSortKey {
+  std::uint64_t number = 0;
+  std::string_view state{};
+  const char* text = "";  // compared like a version number, so that web2 precedes web10
+};
+struct VmColumn {
   const char* key;
   const char* title;
-  SortKey (*value)(const Json& vm);
+  VmSortKey (*value)(const VmReport& vm);
 };
 
 // A VM that should run but is stopped is a problem, although its state alone is not.
-Tone vm_tone(const Json& vm) {
-  const VmRow row = row_of(vm);
-  const Tone tone = tone_of(row.state, row.health);
-  return has_problem(row) ? std::min(tone, Tone::warn) : tone;
+Tone vm_tone(const VmReport& vm) {
+  const Tone tone = tone_of(vm.state, vm.health);
+  return has_problem(row_of(vm)) ? std::min(tone, Tone::warn) : tone;
 }
 
-Tone readiness_tone(const Json& vm) {
-  if (vm.at("readiness").is_null()) return Tone::off;
-  if (vm.at("readiness").value("checking", false)) return Tone::busy;
-  const Json& best = vm.at("readiness").at("best");
-  if (best == yaml_value(Readiness::ready)) {
-    return enum_at<VmStatus>(vm, "state") == VmStatus::unknown ? Tone::off : Tone::ok;
-  }
-  return best.is_null() || best == yaml_value(Readiness::unknown) ? Tone::warn : Tone::bad;
+Tone readiness_tone(const VmReport& vm) {
+  if (!vm.readiness) return Tone::off;
+  if (vm.readiness->checking) return Tone::busy;
+  const Readiness best = vm.readiness->best;
+  if (best == Readiness::ready) return vm.state == VmStatus::unknown ? Tone::off : Tone::ok;
+  return best == Readiness::unknown ? Tone::warn : Tone::bad;
 }
 
-Json readiness_view(const Json& vm) {
-  const Json& readiness = vm.at("readiness");
-  std::string label = readiness.is_null() ? "not checked" : text_at(readiness, "best");
-  if (!readiness.is_null() && readiness.value("checking", false)) label = "checking";
-  std::replace(label.begin(), label.end(), '_', ' ');
-  return {{"tone", css_class(readiness_tone(vm))},
-          {"label", label.empty() ? "no other node" : label}};
+std::string readiness_label(const VmReport& vm) {
+  if (!vm.readiness) return "not checked";
+  return vm.readiness->checking ? "checking" : as_words(yaml_value(vm.readiness->best));
 }
 
-SortKey by_tone(Tone tone, std::string text) {
-  return {static_cast<std::int64_t>(tone), std::move(text)};
+VmSortKey by_tone(Tone tone, std::string_view state = {}) {
+  return {static_cast<std::uint64_t>(tone), state};
 }
 
-SortKey by_number(const Json& number) {
-  return {number.get<std::int64_t>(), ""};
+const char* first_address(const VmReport& vm) {
+  return vm.addresses.empty() ? "" : vm.addresses.front().c_str();
 }
 
-std::string first_address(const Json& vm) {
-  return vm.at("addresses").empty() ? "" : vm.at("addresses").front().get<std::string>();
+constexpr VmColumn kVmColumns[] = {
+    {"name", "Name", [](const VmReport&) { return VmSortKey(); }},
+    {"state", "State", [](const VmReport& vm) { return by_tone(vm_tone(vm), name_of(vm.state)); }},
+    {"node", "Node", [](const VmReport& vm) { return VmSortKey{.text = vm.node.c_str()}; }},
+    {"address", "Address", [](const VmReport& vm) { return VmSortKey{.text = first_address(vm)}; }},
+    {"readiness", "Readiness", [](const VmReport& vm) { return by_tone(readiness_tone(vm)); }},
+    {"memory", "Memory", [](const VmReport& vm) { return VmSortKey{vm.size.memory}; }},
+    {"vcpus", "vCPUs", [](const VmReport& vm) { return VmSortKey{vm.size.vcpus}; }},
+    {"priority", "Priority", [](const VmReport& vm) { return VmSortKey{vm.priority}; }}};
+
+struct VmTableEntry {
+  VmSortKey key;
+  const VmReport* vm = nullptr;
+};
+
+bool precedes_in_table(const VmTableEntry& a, const VmTableEntry& b) {
+  if (a.key.number != b.key.number) return a.key.number < b.key.number;
+  if (a.key.state != b.key.state) return a.key.state < b.key.state;
+  const int order = ::strverscmp(a.key.text, b.key.text);
+  return (order != 0 ? order : ::strverscmp(a.vm->name.c_str(), b.vm->name.c_str())) < 0;
 }
 
-constexpr Column kColumns[] = {
-    {"name", "Name", [](const Json&) { return SortKey(); }},
-    {"state", "State", [](const Json& vm) { return by_tone(vm_tone(vm), text_at(vm, "state")); }},
-    {"node", "Node", [](const Json& vm) { return SortKey(0, text_at(vm, "node")); }},
-    {"address", "Address", [](const Json& vm) { return SortKey(0, first_address(vm)); }},
-    {"readiness", "Readiness", [](const Json& vm) { return by_tone(readiness_tone(vm), ""); }},
-    {"memory", "Memory", [](const Json& vm) { return by_number(vm.at("memory")); }},
-    {"vcpus", "vCPUs", [](const Json& vm) { return by_number(vm.at("vcpus")); }},
-    {"priority", "Priority", [](const Json& vm) { return by_number(vm.at("priority")); }}};
-
-// Texts are compared like version numbers, so that web2 precedes web10.
-std::vector<const Json*> sorted_vms(const Json& vms, const VmFilter& filter, const Column& column) {
-  struct Entry {
-    SortKey key;
-    const char* name;
-    const Json* vm;
+// Puts the entries from `first` to `end` in place, which takes linear time for one page.
+void sort_table_page(std::vector<VmTableEntry>& entries, std::size_t first, std::size_t end,
+                     bool descending) {
+  const auto less = [&](const VmTableEntry& a, const VmTableEntry& b) {
+    return descending ? precedes_in_table(b, a) : precedes_in_table(a, b);
   };
-  std::vector<Entry> entries;
-  for (const Json& vm : vms) {
-    if (!filter.matches(row_of(vm))) continue;
-    entries.push_back({column.value(vm), vm.at("name").get_ref<const std::string&>().c_str(), &vm});
-  }
-  std::sort(entries.begin(), entries.end(), [](const Entry& a, const Entry& b) {
-    if (a.key.first != b.key.first) return a.key.first < b.key.first;
-    const int order = ::strverscmp(a.key.second.c_str(), b.key.second.c_str());
-    return (order != 0 ? order : ::strverscmp(a.name, b.name)) < 0;
-  });
-  std::vector<const Json*> sorted;
-  for (const Entry& entry : entries) sorted.push_back(entry.vm);
-  return sorted;
+  const auto at = [&](std::size_t i) { return entries.begin() + static_cast<std::ptrdiff_t>(i); };
+  std::nth_element(entries.begin(), at(end), entries.end(), less);
+  std::nth_element(entries.begin(), at(first), at(end), less);
+  std::sort(at(first), at(end), less);
 }
 
 // `key` is the label as the selector of the link names it.
@@ -99,218 +100,241 @@ Json label_link(const std::string& key, const std::string& label, const std::str
 }
 
 // The prefix is needed if nodes have the same label.
-Json label_links(const Json& vm) {
+Json label_links(const VmReport& vm) {
   Json links = Json::array();
-  if (const std::string profile = text_at(vm, "profile"); !profile.empty()) {
-    links.push_back(label_link("profile", "profile", profile));
-  }
-  for (const auto& label : vm.at("labels").items()) {
-    links.push_back(label_link("vm/" + label.key(), label.key(), label.value().get<std::string>()));
-  }
+  if (!vm.profile.empty()) links.push_back(label_link("profile", "profile", vm.profile));
+  for (const auto& [key, value] : vm.labels) links.push_back(label_link("vm/" + key, key, value));
   return links;
 }
 
-Json table_row(const Json& vm) {
-  const VmRow row = row_of(vm);
-  Json view{{"tone", css_class(vm_tone(vm))},     {"label", vm_label(row.state, row.health)},
-            {"first_address", first_address(vm)}, {"label_links", label_links(vm)},
-            {"readiness", readiness_view(vm)},    {"memory_text", format_size(vm.at("memory"))}};
-  for (const char* key : {"name", "state", "node", "reason", "vcpus", "priority", "labels"}) {
-    view[key] = vm.at(key);
-  }
-  return view;
+Json vm_table_row(const VmReport& vm) {
+  return {{"name", vm.name},
+          {"state", name_of(vm.state)},
+          {"tone", css_class(vm_tone(vm))},
+          {"label", vm_label(vm.state, vm.health)},
+          {"node", vm.node.empty() ? Json() : Json(vm.node)},
+          {"reason", notice_view(vm.reason)},
+          {"first_address", first_address(vm)},
+          {"readiness", {{"tone", css_class(readiness_tone(vm))}, {"label", readiness_label(vm)}}},
+          {"memory_text", format_size(vm.size.memory)},
+          {"vcpus", vm.size.vcpus},
+          {"priority", vm.priority},
+          {"labels", vm.labels},
+          {"label_links", label_links(vm)}};
 }
 
 // Returns the advice for a problem that has not raised an alarm, or null.
-Json unalarmed_advice(const Json& vm) {
-  const VmRow row = row_of(vm);
-  const Json arguments{{"vm", vm.at("name")}};
-  if (!has_problem(row)) {
+Json unalarmed_advice(const VmReport& vm) {
+  const std::map<std::string, std::string> arguments{{"vm", vm.name}};
+  if (!has_problem(row_of(vm))) {
     return readiness_tone(vm) == Tone::warn ? advice_view("readiness_unverified", arguments)
                                             : Json();
   }
-  if (row.state != VmStatus::running && row.state != VmStatus::migrating) {
+  if (vm.state != VmStatus::running && vm.state != VmStatus::migrating) {
     return advice_view("vms_down", arguments);
   }
   return advice_view("alarm_vm_unhealthy", arguments);
 }
 
-// Returns the `reasons` that none of the `alarms` quotes.
-Json unalarmed_reasons(const Json& reasons, const Json& alarms) {
-  Json left = Json::array();
-  for (const Json& reason : reasons) {
-    if (!reason.is_null() && !contains_notice(alarms, reason)) left.push_back(reason);
+Json check_result_view(const ExplainReport::Check& check, const HealthPolicy& health) {
+  const std::string kind(check.probe ? yaml_value(*check.probe) : std::string_view("guest_agent"));
+  const Tone tone = check.status == CheckStatus::passing   ? Tone::ok
+                    : check.status == CheckStatus::failing ? Tone::warn
+                                                           : Tone::off;
+  Json view{{"title", check.probe ? check.name : std::string("Guest agent")},
+            {"kind", kind},
+            {"kind_text", as_words(kind)},
+            {"result", name_of(check.status)},
+            {"tone", css_class(tone)},
+            {"detail", check.detail},
+            {"declared", check.declared},
+            {"port", nullptr}};
+  const auto add_settings = [&](const auto& declared) {
+    view["interval"] = format_duration(declared.interval);
+    view["failure_threshold"] = declared.failure_threshold;
+  };
+  if (!check.probe && health.guest_agent) add_settings(*health.guest_agent);
+  const auto probe = std::ranges::find(health.probes, check.name, &Probe::name);
+  if (check.probe && probe != health.probes.end()) {
+    add_settings(*probe);
+    if (probe->port != 0) view["port"] = probe->port;
   }
-  return left;
+  return view;
 }
 
-// The results and the declaration list the declared checks in the same order.
-Json check_results_view(const Json& explanation) {
-  Json checks = explanation.at("checks");
-  for (std::size_t i = 0; i < checks.size(); ++i) {
-    Json& check = checks[i];
-    check["kind"] = "guest_agent";
-    if (check.at("declared") == true) {
-      check.update(explanation.at("declaration").at("checks").at(i));
-      check["interval"] = duration_text(check.at("interval_ms"));
+Json vm_disks_view(const InventoryVm& vm) {
+  Json views = Json::array();
+  for (const VmDiskReport& disk : vm.disks) {
+    views.push_back({{"target", disk.target},
+                     {"source", disk.source},
+                     {"size_text", disk.size ? format_size(*disk.size) : ""},
+                     {"storage", disk.storage},
+                     {"read_only", disk.read_only},
+                     {"shareable", disk.shareable}});
+  }
+  return views;
+}
+
+Json vm_networks_view(const InventoryVm& vm) {
+  Json views = Json::array();
+  for (const VmNetworkReport& network : vm.networks) {
+    views.push_back({{"mac", network.mac},
+                     {"name", network.name},
+                     {"network", network.network},
+                     {"bridge", network.bridge},
+                     {"vlan", network.vlan ? Json(*network.vlan) : Json()},
+                     {"declared_addresses", joined(network.addresses)}});
+  }
+  return views;
+}
+
+// Adds the declared settings, the devices and the health checks.
+void add_vm_declaration(const VmDetails& details, Json& view) {
+  view["disk_devices"] = vm_disks_view(details.inventory);
+  view["networks"] = vm_networks_view(details.inventory);
+  view["check_results"] = Json::array();
+  view["declaration"] = nullptr;
+  if (!details.declared) return;
+  const HealthPolicy& health = details.declared->health;
+  for (const ExplainReport::Check& check : details.explanation.checks) {
+    view["check_results"].push_back(check_result_view(check, health));
+  }
+  view["declaration"] = {{"description", details.declared->description.value_or("")},
+                         {"address", health.address},
+                         {"has_checks", health.guest_agent.has_value() || !health.probes.empty()},
+                         {"on_unhealthy", as_words(yaml_value(health.on_unhealthy))}};
+}
+
+Json fault_tolerance_view(const VmReport& vm) {
+  if (!vm.fault_tolerance) return nullptr;
+  const FaultToleranceReport& pair = *vm.fault_tolerance;
+  const auto number = [](const auto& value) { return value ? Json(*value) : Json(); };
+  return {{"state", std::string(yaml_value(pair.state))},
+          {"secondary", pair.secondary},
+          {"reason", notice_view(pair.reason)},
+          {"checkpoints_per_minute", number(pair.checkpoints_per_minute)},
+          {"paused_percent", number(pair.paused_percent)}};
+}
+
+// Adds what would happen if the host of the VM failed.
+void add_vm_failover(const ExplainReport& explanation, Json& view) {
+  const VmReport& vm = explanation.vm;
+  view["downtime"] = vm.downtime ? format_duration(vm.downtime->total()) : "";
+  view["rto"] = vm.rto ? format_duration(*vm.rto) : "";
+  view["nfs_locks"] = notices_view(vm.disks.nfs_locks);
+  view["fault_tolerance"] = fault_tolerance_view(vm);
+  Json problems = Json::array();
+  if (vm.readiness) {
+    for (const ReadinessReport::Problem& problem : vm.readiness->problems) {
+      problems.push_back({{"node", problem.node}, {"reason", notice_view(problem.reason)}});
     }
-    const auto result = enum_at<CheckStatus>(check, "result");
-    check["tone"] = css_class(result == CheckStatus::passing   ? Tone::ok
-                              : result == CheckStatus::failing ? Tone::warn
-                                                               : Tone::off);
   }
-  return checks;
-}
-
-Json vm_load_view(const Json& load) {
-  if (load.is_null()) return nullptr;
-  return {{"cpus", fmt::format("{:.2f}", load.at("cpus").get<double>())},
-          {"resident", format_size(load.at("memory"))}};
-}
-
-Json declaration_view(Json declaration) {
-  if (declaration.is_null()) return nullptr;
-  declaration["has_checks"] = !declaration.at("checks").empty();
-  return declaration;
-}
-
-void add_proof_view(Json& proofs, const std::string& part, const Json& proof) {
-  const Json& passed = proof.at("passed");
-  const Tone tone = !proof.at("failure").is_null() ? Tone::bad
-                    : passed.is_null()             ? Tone::off
-                                                   : Tone::ok;
-  proofs.push_back({{"part", part},
-                    {"tone", css_class(tone)},
-                    {"day", passed.is_null() ? "" : day_of(passed.get<std::string>())},
-                    {"failure", proof.at("failure")}});
-}
-
-Json proofs_view(const Json& node) {
-  Json proofs = Json::array();
-  if (node.at("role") != "quorum") add_proof_view(proofs, "VMs", node.at("vm_proof"));
-  for (const Json& device : node.at("fence_devices")) {
-    add_proof_view(proofs, device.at("name"), device.at("proof"));
+  view["readiness_problems"] = std::move(problems);
+  Json nodes = Json::array();
+  for (const ExplainReport::Candidate& one : explanation.nodes) {
+    nodes.push_back({{"node", one.node}, {"fits", one.fits}, {"reason", notice_view(one.reason)}});
   }
-  const Json& watchdog = node.at("watchdog_proof");
-  const bool was_tested = !watchdog.at("passed").is_null() || !watchdog.at("failure").is_null();
-  if (was_tested || !node.at("watchdog").is_null()) add_proof_view(proofs, "Watchdog", watchdog);
-  return proofs;
+  view["nodes"] = std::move(nodes);
 }
 
-// Only a device that has reported the running node as "on" can confirm a fence.
-Json fence_device_view(Json device, bool current) {
-  const std::string unreachable =
-      joined(device.at("unreachable_from").get<std::vector<std::string>>());
-  const bool works = device.at("power") == "on" && device.at("verified") && unreachable.empty();
-  const bool failed =
-      device.value("fence_failed", false) || !device.value("problem", Json()).is_null();
-  const bool checking = device.value("checking", false);
-  device["tone"] = css_class(failed     ? Tone::bad
-                             : !current ? Tone::off
-                             : checking ? Tone::busy
-                             : works    ? Tone::ok
-                                        : Tone::warn);
-  device["unreachable"] = unreachable;
-  device["took"] = device.at("duration_ms") == 0 ? "" : duration_text(device.at("duration_ms"));
-  return device;
+Json vm_load_view(const std::optional<MeasuredUse>& load) {
+  if (!load) return nullptr;
+  return {{"cpus", fmt::format("{:.2f}", load->cpu / 1e3)},
+          {"resident", format_size(std::uint64_t{load->memory} << 20)}};
 }
 
 }  // namespace
 
-Json vm_table_view(const Json& status, const VmFilter& filter, const VmOrder& order) {
-  const Column* column = &kColumns[1];
-  for (const Column& one : kColumns) {
+Json filter_view(const StatusReport& status, const VmFilter& filter) {
+  std::array<std::size_t, all_values<VmStatus>().size()> counts{};
+  for (const VmReport& vm : status.vms) ++counts.at(static_cast<std::size_t>(vm.state));
+  std::string totals;
+  Json states = Json::array();
+  for (const VmStatus state : all_values<VmStatus>()) {
+    const std::string_view name = name_of(state);
+    states.push_back({{"name", name}, {"selected", is_typed_name(filter.state, name)}});
+    const std::size_t count = counts.at(static_cast<std::size_t>(state));
+    if (count > 0) add_to_list(totals, fmt::format("{} {}", count, name));
+  }
+  const std::string chosen = resolve_typed_name(filter.node, status.nodes);
+  Json nodes = Json::array();
+  for (const NodeReport& node : status.nodes) {
+    nodes.push_back({{"name", node.name}, {"selected", node.name == chosen}});
+  }
+  const std::size_t all = status.vms.size();
+  return {{"totals", count_text(all, "VM", "VMs") + (all == 0 ? "" : ": " + totals)},
+          {"part", filter.name},
+          {"states", states},
+          {"hosts", nodes},
+          {"only_problems", filter.problems}};
+}
+
+Json vm_table_view(const StatusReport& status, const VmFilter& filter,
+                   const std::set<std::string>* names, const VmOrder& order) {
+  const VmColumn* column = &kVmColumns[1];
+  for (const VmColumn& one : kVmColumns) {
     if (order.column == one.key) column = &one;
   }
-  auto vms = sorted_vms(status.at("vms"), filter, *column);
-  if (order.descending) std::reverse(vms.begin(), vms.end());
-  const std::size_t pages =
-      std::max<std::size_t>(1, (vms.size() - 1 + kRowsPerPage) / kRowsPerPage);
+  std::vector<VmTableEntry> entries;
+  for (const VmReport& vm : status.vms) {
+    if (!filter.matches(row_of(vm)) || (names != nullptr && !names->contains(vm.name))) continue;
+    entries.push_back({column->value(vm), &vm});
+  }
+  const std::size_t matches = entries.size();
+  const std::size_t pages = std::max<std::size_t>(1, (matches + kRowsPerPage - 1) / kRowsPerPage);
   const std::size_t page = std::clamp<std::size_t>(order.page, 1, pages);
   const std::size_t first = (page - 1) * kRowsPerPage;
-  const std::size_t end = std::min(vms.size(), first + kRowsPerPage);
+  const std::size_t end = std::min(matches, first + kRowsPerPage);
+  sort_table_page(entries, first, end, order.descending);
   Json rows = Json::array();
-  for (std::size_t i = first; i < end; ++i) rows.push_back(table_row(*vms[i]));
+  for (std::size_t i = first; i < end; ++i) rows.push_back(vm_table_row(*entries[i].vm));
   Json columns = Json::array();
-  for (const Column& one : kColumns) {
+  for (const VmColumn& one : kVmColumns) {
     const char* direction = order.descending ? "descending" : "ascending";
     columns.push_back({{"key", one.key},
                        {"title", one.title},
                        {"sorted", &one == column ? direction : ""},
                        {"reverses", &one == column && !order.descending}});
   }
-  return {{"columns", columns},
-          {"rows", rows},
-          {"matches", vms.size()},
-          {"range", vms.empty() ? "No VM matches the filter"
-                                : fmt::format("{} to {} of {}", first + 1, end, vms.size())},
+  return {{"columns", std::move(columns)},
+          {"rows", std::move(rows)},
+          {"matches", matches},
+          {"range", matches == 0 ? "No VM matches the filter"
+                                 : fmt::format("{} to {} of {}", first + 1, end, matches)},
           {"sort", column->key},
           {"descending", order.descending},
           {"previous", page > 1 ? Json(page - 1) : Json()},
           {"next", page < pages ? Json(page + 1) : Json()}};
 }
 
-Json vm_view(const Json& status, const Json& explanation) {
-  const Json& vm = explanation.at("vm");
-  const std::string name = vm.at("name");
-  const Json alarms = alarms_about(status, "vm", name);
-  const Json& downtime = vm.at("downtime_ms");
-  Json view = vm;
-  view.update(table_row(vm));
-  view["alarms"] = alarms_view(alarms);
-  view["acknowledged"] = acknowledged_view(status, "vm", name);
-  view["advice"] = alarms.empty() ? unalarmed_advice(vm) : Json();
-  view["has_health"] = enum_at<Health>(vm, "health") != Health::none;
-  view["downtime"] = downtime.is_null() ? "" : duration_text(downtime.at("total"));
-  view["rto"] = vm.at("rto_ms").is_null() ? "" : duration_text(vm.at("rto_ms"));
-  view["readiness_problems"] =
-      vm.at("readiness").is_null() ? Json() : vm.at("readiness").at("problems");
-  view["reasons"] = explanation.at("reasons");
-  view["nfs_locks"] = vm.at("disks").at("nfs_locks");
-  view["further_reasons"] = unalarmed_reasons(explanation.at("reasons"), alarms);
-  view["nodes"] = explanation.at("nodes");
-  view["declaration"] = declaration_view(explanation.at("declaration"));
-  view["address_list"] = joined(vm.at("addresses").get<std::vector<std::string>>());
-  view["vm_load"] = vm_load_view(explanation.at("load"));
-  view["check_results"] = check_results_view(explanation);
+Json vm_view(const StatusReport& status, const VmDetails& vm) {
+  const ExplainReport& explanation = vm.explanation;
+  const VmReport& report = explanation.vm;
+  const AlarmSubject subject{AlarmSubject::Kind::vm, report.name};
+  const AlarmsAbout alarms(status, subject);
+  Json view = vm_table_row(report);
+  view["alarms"] = alarms.view();
+  view["acknowledged"] = acknowledged_view(status, &subject);
+  view["advice"] = view.at("alarms").is_null() ? unalarmed_advice(report) : Json();
+  view["reasons"] = notices_view(explanation.reasons);
+  view["further_reasons"] = alarms.unquoted(explanation.reasons);
+  view["uuid"] = report.uuid;
+  view["desired"] = name_of(report.desired);
+  view["hold"] = report.hold ? Json(code_of(report.hold->cause)) : Json();
+  view["preemptible"] = report.preemptible;
+  view["group"] = report.group;
   view["has_labels"] = !view.at("label_links").empty();
-  view["mirrors"] = mirrors_view(status, name);
-  view["backup"] = vm_backup_view(status, name);
-  view["replica"] = vm_replica_view(status, name);
+  view["has_health"] = report.health != Health::none;
+  view["health_text"] = as_words(name_of(report.health));
+  view["address_list"] = joined(report.addresses);
+  view["vm_load"] = vm_load_view(explanation.load);
+  add_vm_declaration(vm, view);
+  add_vm_failover(explanation, view);
+  view["mirrors"] = mirrors_view(status, report.name);
+  view["backup"] = vm_backup_view(status, report.name);
+  view["point_listings"] = point_listings(status, report.name);
+  view["replica"] = vm_replica_view(status, report.name);
   return view;
-}
-
-Json devices_view(const Json& vm) {
-  Json disks = vm.at("disks").at("devices");
-  for (Json& disk : disks) {
-    disk["size_text"] = disk.at("size").is_null() ? "" : format_size(disk.at("size"));
-  }
-  Json networks = vm.at("networks");
-  for (Json& network : networks) {
-    network["declared_addresses"] = joined(network.at("addresses").get<std::vector<std::string>>());
-  }
-  return {{"disk_devices", disks}, {"networks", networks}};
-}
-
-Json node_view(const Json& status, const std::string& name) {
-  for (Json& node : nodes_view(status)) {
-    if (node.at("name") != name) continue;
-    const auto state = enum_at<NodeStatus>(node, "state");
-    const bool current = status.at("cluster").at("synced") &&
-                         (state == NodeStatus::online || state == NodeStatus::maintenance);
-    for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
-    node["outdated"] = !current;
-    node["proofs"] = proofs_view(node);
-    node["has_proofs"] = !node.at("proofs").empty();
-    const Json alarms = alarms_about(status, "node", name);
-    node["alarms"] = alarms_view(alarms);
-    node["acknowledged"] = acknowledged_view(status, "node", name);
-    node["further_reasons"] = unalarmed_reasons(Json::array({node.at("reason")}), alarms);
-    node["has_storages"] = !node.at("storages").empty();
-    node["has_conditions"] = !node.at("conditions").empty();
-    return std::move(node);
-  }
-  return nullptr;
 }
 
 }  // namespace clusterd::web

@@ -70,7 +70,7 @@ LAYERS = {
                              ["cctz/", "gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
     "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
-    "clusterd/web": Layer(EDGE + ["clusterd/codec/outdated_mark.h",
+    "clusterd/web": Layer(EDGE + ["clusterd/codec/outdated_mark.h", "clusterd/codec/json_report.h",
                                   "clusterd/codec/json_schemas.h"], ["kainjow/", "nlohmann/"]),
     "clusterd/os": Layer(EDGE, system=True),
     "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),

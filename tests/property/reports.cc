@@ -4,7 +4,9 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
+#include "clusterd/model/api/inventory_report.h"
 #include "clusterd/model/api/names.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
@@ -152,6 +154,32 @@ TEST_CASE("reports property: the status of any state is complete, accurate and h
   CHECK(unreached.has_enough_mirrors());
   for (const VmStatus state : unreached.vms) FAIL_CHECK("no VM was " << name_of(state));
   for (const NodeStatus state : unreached.nodes) FAIL_CHECK("no node was " << name_of(state));
+}
+
+TEST_CASE("reports property: one VM and the nodes are reported as in the whole status") {
+  for (std::uint64_t seed = 1; seed <= 12; ++seed) {
+    RandomCluster world(seed);
+    for (int i = 0; i < 300; ++i) {
+      static_cast<void>(world.deliver(world.next()));
+      if (i % 7 != 0) continue;
+      CAPTURE(seed, i);
+      const ClusterState& state = world.state();
+      LocalView local;
+      local.active = local.quorate = i % 3 != 0;
+      local.detection = Duration(1000);
+      if (i % 4 == 0) local.unconfirmed = {NodeId(1)};
+      const ClusterTime now = state.time + Duration(5000);
+      const StatusReport whole = report_current_status(state, local, now, nullptr);
+      REQUIRE(to_json(report_current_nodes(state, local, now)) == to_json(whole.nodes));
+      for (const VmReport& vm : whole.vms) {
+        const auto alone = report_current_vms(
+            state, local, now, [&](const VmState& one) { return &one == &vm_of(state, vm); });
+        REQUIRE(alone.size() == 1);
+        REQUIRE(to_json(InventoryReport{true, {{alone.front()}}}) ==
+                to_json(InventoryReport{true, {{vm}}}));
+      }
+    }
+  }
 }
 
 }  // namespace reports_test

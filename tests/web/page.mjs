@@ -344,6 +344,9 @@ async function vmTable(browser) {
     await page.locator("#select-all").check();
     await page.locator("#vm-web3334 input").uncheck();
     await page.evaluate(() => refresh()); // a live update keeps the selection
+    await page.locator("#previous").click(); // and so does paging
+    await first("#vm-web3135");
+    assert.equal(await page.locator("#vms [name=vm]:checked").count(), 0);
     await page.locator("#selection [value=stop]").click();
     await page.locator("#batch").waitFor();
     const paths = await page.locator("#batch [data-code=planned]")
@@ -373,8 +376,13 @@ async function labelFilter(browser) {
     await page.goto(`${origin}/vms?selector=taem%3Dshop`);
     await page.locator("#selector-error[data-code=ctl_selector_unknown_label]").waitFor();
     await shows();
+    await page.goto(`${origin}/vms?name=%20DB2%20&state=Running`);
+    await shows("db2");
+    assert.equal(await page.locator("select[name=state]").inputValue(), "running");
+    await page.goto(`${origin}/events?hours=0&history_vm=%20DB2%20`);
+    assert.equal(await page.locator("[name=history_vm]").inputValue(), "db2");
     await page.finish();
-    console.log("healthy: the table of VMs can be filtered by labels");
+    console.log("healthy: the table of VMs can be filtered by labels, and by a name in any case");
   });
 }
 
@@ -389,7 +397,7 @@ async function offeredActions(browser) {
     await pretendLogin(page, "operator");
     await page.locator(".refusals summary").click();
     // It has `migration: never`, no disk and no backup policy.
-    assert.deepEqual(await offered(page), ["console", "restart", "stop"]);
+    assert.deepEqual(await offered(page), ["console", "restart", "stop", "power-off"]);
     await page.locator("[data-refusal=migrate_no_target]").waitFor();
     await page.goto(`${origin}/confirm/vms/web1/migrate`);
     await page.locator("#refusal").waitFor();

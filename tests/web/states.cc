@@ -316,7 +316,7 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   state.settle();  // like a replica, so that the checks of the buttons share one copy
   local.detection = Duration(2200);
   StateCache cache(*loop.value(), [&] { return StateCache::Source{state, local, state.time}; });
-  const auto snapshot = [&](const Bindings& bindings) { return cache.responder(bindings); };
+  const auto snapshot = [&](const Bindings& bindings) { return cache.reader(bindings); };
   web::Site site("n2", snapshot, true);  // with the pages of the actions, but nothing executes them
   http::HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;

@@ -30,6 +30,13 @@ constexpr std::size_t kMaxBehind = 256 * 1024;  // bytes that a stream's client 
 // of a processor.
 constexpr int kUpdatePauseFactor = 4;
 
+// Each update makes all open pages ask the slow lane, so the updates also keep that below a tenth
+// of a processor, as long as they are not further apart than this.
+constexpr int kLanePauseFactor = 10;
+constexpr Duration kLongestLanePause{2000};
+
+constexpr const char* kBusy = "the server is busy: try again later";
+constexpr const char* kInternalError = "internal error: see the log of clusterd";
 constexpr const char* kHeartbeat = ":\n\n";  // a comment in the event stream format
 
 // GnuTLS priority strings that select the protocol versions and keep the default ciphers.
@@ -123,6 +130,7 @@ struct HttpServer::Callbacks {
     Client& client = client_of(connection);
     client.responding = client.streaming = client.needs_password = false;
     client.post.reset();
+    client.built.reset();
     client.proxy_user.reset();
     client.since = Clock::now();
   }
@@ -213,6 +221,10 @@ Status HttpServer::start() {
   if (daemon_ == nullptr || wakeup_.fd() < 0 || responses_->fd() < 0)
     return Error{"cannot start libmicrohttpd"};
   std::move(listening).value().socket.release();  // libmicrohttpd closes it
+  if (options_.slow.kind_of) {
+    lane_.emplace(options_.slow, [this] { return changes_.load(); });
+    if (lane_->finished().fd() < 0) return Error{"cannot create an eventfd"};
+  }
   thread_ = start_thread_without_signals([this] { run(); });
   return ok_status();
 }
@@ -222,12 +234,14 @@ HttpServer::~HttpServer() {
   watched_ = true;
   changed();
   if (thread_.joinable()) thread_.join();
+  lane_.reset();
   for (Stream& stream : streams_) {
     if (std::exchange(stream.suspended, false)) MHD_resume_connection(stream.connection);
   }
   for (Client& client : clients_) {
     if (client.web_socket) close_web_socket(client);
     if (client.post && client.post->suspended) MHD_resume_connection(client.post->suspended);
+    if (client.awaits_lane != nullptr) MHD_resume_connection(client.awaits_lane);
   }
   if (daemon_ != nullptr) MHD_stop_daemon(daemon_);
 }
@@ -245,6 +259,7 @@ void HttpServer::run() {
     wakeup_.clear();
     const auto now = Clock::now();
     resume_posts();
+    resume_slow_requests();
     serve_web_sockets(now);
     update_streams(now);
     close_slow_clients(now);
@@ -262,15 +277,18 @@ void HttpServer::run() {
 // occupy its slot until the next heartbeat.
 void HttpServer::wait() {
   const int events = MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->listen_fd;
-  std::vector<pollfd> inputs{
-      {events, POLLIN, 0}, {wakeup_.fd(), POLLIN, 0}, {responses_->fd(), POLLIN, 0}};
+  std::vector<pollfd> inputs{{events, POLLIN, 0},
+                             {wakeup_.fd(), POLLIN, 0},
+                             {responses_->fd(), POLLIN, 0},
+                             {lane_ ? lane_->finished().fd() : -1, POLLIN, 0}};
+  const auto first_stream = std::ssize(inputs);
   for (const Stream& stream : streams_) inputs.push_back({stream.client->fd, POLLRDHUP, 0});
   for (const Client& client : clients_) {
     if (!client.web_socket) continue;
     for (const pollfd& event : client.web_socket->events()) inputs.push_back(event);
   }
   ::poll(inputs.data(), inputs.size(), poll_timeout());
-  auto input = inputs.begin() + 3;
+  auto input = inputs.begin() + first_stream;
   for (Stream& stream : streams_) {
     if ((input++)->revents == 0) continue;
     disconnect(*stream.client);
@@ -299,7 +317,8 @@ bool HttpServer::connections_are_scarce() const {
 // libmicrohttpd's idle timeout never expires for a client that sends a byte now and then.
 void HttpServer::close_slow_clients(Clock::time_point now) {
   for (const Client& client : clients_) {
-    if (client.streaming || (client.post && client.post->suspended)) continue;
+    const bool waits = client.awaits_lane != nullptr || (client.post && client.post->suspended);
+    if (client.streaming || waits) continue;
     const Duration timeout =
         client.responding ? options_.response_timeout : options_.request_timeout;
     if (now - client.since > (connections_are_scarce() ? timeout / 10 : timeout))
@@ -342,8 +361,10 @@ void HttpServer::update_streams(Clock::time_point now) {
     feed(stream, text);
   }
   const auto cost = Clock::now() - now;
-  next_update_ =
-      Clock::now() + std::max<Clock::duration>(options_.update_interval, kUpdatePauseFactor * cost);
+  const Duration for_lane =
+      std::min(kLanePauseFactor * std::exchange(lane_busy_, Duration(0)), kLongestLanePause);
+  next_update_ = Clock::now() + std::max<Clock::duration>({options_.update_interval,
+                                                           kUpdatePauseFactor * cost, for_lane});
   next_heartbeat_ = Clock::now() + options_.heartbeat;
 }
 
@@ -521,7 +542,7 @@ bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
     return other.post && other.post->suspended && other.post->handler == post.handler;
   };
   if (std::cmp_greater_equal(std::ranges::count_if(clients_, waits), post.handler->max_waiting)) {
-    return reject(to, 503, "too_many_clients", "the server is busy: try again later");
+    return reject(to, 503, "too_many_clients", kBusy);
   }
   post.request.try_password = [this, to](const std::function<bool()>& is_correct) {
     const Access access = check_.check_login(to, is_correct);
@@ -532,7 +553,7 @@ bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
     post.handler->handle(post.request, responder_for(post));
   } catch (const std::exception& error) {
     options_.log(std::string("Cannot handle a POST request: ") + error.what());
-    return reject(to, 500, "failed", "internal error: see the log of clusterd");
+    return reject(to, 500, "failed", kInternalError);
   }
   post.suspended = to;
   MHD_suspend_connection(to);
@@ -567,6 +588,41 @@ void HttpServer::resume_posts() {
   }
 }
 
+bool HttpServer::pass_to_lane(MHD_Connection* to, const std::string& kind,
+                              const HttpRequest& request) {
+  const auto waits = [](const Client& client) { return client.awaits_lane != nullptr; };
+  if (std::cmp_greater_equal(std::ranges::count_if(clients_, waits),
+                             options_.max_connections / 2)) {
+    return reject(to, 503, "too_many_clients", kBusy);
+  }
+  lane_->submit(kind, request, to, accepts_gzip(text_or_nothing(header(to, "Accept-Encoding"))));
+  Callbacks::client_of(to).awaits_lane = to;
+  MHD_suspend_connection(to);
+  return true;
+}
+
+// respond() is then called again, and sends the response.
+void HttpServer::resume_slow_requests() {
+  if (!lane_) return;
+  for (SlowLane::Job& job : lane_->finished().take()) {
+    lane_busy_ += job.took;
+    if (!job.response) {
+      options_.log("Cannot serve the web console " + job.request.path + ": " + job.error);
+      options_.on_rejected("failed");
+      job.response = std::make_shared<PreparedResponse>(
+          HttpResponse{500, "text/plain; charset=utf-8", std::string(kInternalError) + "\n"});
+    }
+    cache_.insert(job.request, job.change, job.response);
+    for (MHD_Connection* connection : job.waiting) {
+      Client& client = Callbacks::client_of(connection);
+      client.built = job.response;
+      client.built_for = job.request.bindings;
+      client.since = Clock::now();
+      MHD_resume_connection(std::exchange(client.awaits_lane, nullptr));
+    }
+  }
+}
+
 bool HttpServer::respond(MHD_Connection* to, const char* url) {
   if (options_.web_socket_path == url) return open_web_socket(to);
   Login login;
@@ -591,7 +647,7 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
   request.path = std::move(*path);
   request.last_event = sanitize_text(text_or_nothing(header(to, "Last-Event-ID")), 20);
   if (unsent_ > options_.max_unsent) {
-    return reject(to, 503, "too_many_clients", "the server is busy: try again later");
+    return reject(to, 503, "too_many_clients", kBusy);
   }
   try {
     if (!bindings) {
@@ -603,9 +659,16 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
       return send(to, std::move(content));
     }
     request.bindings = *bindings;
+    // The login has been checked again, because it may have ended while the request waited.
+    if (const auto built = std::exchange(Callbacks::client_of(to).built, nullptr)) {
+      if (Callbacks::client_of(to).built_for == request.bindings) return send(to, built);
+    }
     if (defer_get(to, request)) return true;
     const std::uint64_t change = changes_;
     if (const auto known = cache_.find(request, change)) return send(to, known);
+    if (const std::string kind = lane_ ? options_.slow.kind_of(request) : ""; !kind.empty()) {
+      return pass_to_lane(to, kind, request);
+    }
     HttpResponse content = site_.get(request);
     if (content.stream) return open_stream(to, *content.stream, login, *bindings);
     const auto prepared = std::make_shared<PreparedResponse>(std::move(content));
@@ -613,7 +676,7 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
     return send(to, prepared);
   } catch (const std::exception& error) {
     options_.log("Cannot serve the web console " + request.path + ": " + error.what());
-    return reject(to, 500, "failed", "internal error: see the log of clusterd");
+    return reject(to, 500, "failed", kInternalError);
   }
 }
 

@@ -22,6 +22,7 @@
 #include "clusterd/adapters/http/listen_socket.h"
 #include "clusterd/adapters/http/proxy_check.h"
 #include "clusterd/adapters/http/response_cache.h"
+#include "clusterd/adapters/http/slow_lane.h"
 #include "clusterd/adapters/http/web_socket.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
@@ -53,6 +54,8 @@ struct HttpServerOptions {
   // false for a path that it does not serve. Otherwise it has the duties of PostHandler::handle,
   // and must also bound the number of requests that wait.
   std::function<bool(const HttpRequest& request, const PostHandler::Respond& respond)> get_later;
+  // If `kind_of` is set, these are not passed to the Website. At most half of max_connections wait.
+  SlowRequests slow;
   // The response to a bearer token that a handler requires or does not accept.
   HttpResponse wrong_token{401, "text/plain; charset=utf-8", "a valid token is required\n"};
   // A WebSocket at this path carries the stream that `redeem` returns for its parameter `ticket`.
@@ -111,6 +114,9 @@ class HttpServer final {
     Clock::time_point since;              // when the current phase began
     std::optional<ProxyUser> proxy_user;  // of the current request
     std::optional<Post> post;
+    MHD_Connection* awaits_lane = nullptr;    // suspended until the slow lane has its response
+    std::shared_ptr<PreparedResponse> built;  // that response
+    Bindings built_for;
     Descriptor redeemed;  // until the upgrade to `web_socket`
     std::unique_ptr<WebSocket> web_socket;
     MHD_UpgradeResponseHandle* upgrade = nullptr;
@@ -152,6 +158,9 @@ class HttpServer final {
   // Returns true if `get_later` serves the request. The connection is then suspended.
   [[nodiscard]] bool defer_get(MHD_Connection* to, const HttpRequest& request);
   void resume_posts();
+  [[nodiscard]] bool pass_to_lane(MHD_Connection* to, const std::string& kind,
+                                  const HttpRequest& request);
+  void resume_slow_requests();
   void serve_web_sockets(Clock::time_point now);
   void close_web_socket(Client& client);
   void close_slow_clients(Clock::time_point now);
@@ -193,6 +202,8 @@ class HttpServer final {
   std::atomic<bool> changed_ = false;  // since the last update of the streams
   std::atomic<bool> watched_ = false;  // at least one stream is open
   std::atomic<bool> stopping_ = false;
+  std::optional<SlowLane> lane_;
+  Duration lane_busy_{0};  // since the last update of the streams
   std::thread thread_;
 };
 

@@ -15,7 +15,7 @@ constexpr int kGzip = 16;  // added to zlib's window bits to get a gzip header
 
 std::string gzip(const std::string& text) {
   z_stream stream{};
-  if (::deflateInit2(&stream, Z_DEFAULT_COMPRESSION, Z_DEFLATED, MAX_WBITS + kGzip, MAX_MEM_LEVEL,
+  if (::deflateInit2(&stream, Z_BEST_SPEED, Z_DEFLATED, MAX_WBITS + kGzip, MAX_MEM_LEVEL,
                      Z_DEFAULT_STRATEGY) != Z_OK) {
     throw std::runtime_error("cannot initialize zlib");
   }

@@ -6,10 +6,11 @@
 #include "clusterd/codec/validate.h"
 #include "clusterd/engine/admin/commands/authorize.h"
 #include "clusterd/model/api/password.h"
+#include "clusterd/model/api/query_cost.h"
+#include "clusterd/model/config/query_digests.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
-#include "clusterd/runtime/query_digests.h"
 #include "clusterd/runtime/read_filter.h"
 #include "fencing/watchdog/boottime.h"
 
@@ -51,9 +52,11 @@ ControlService::ControlService(Loop& loop, Metrics& metrics, audit::AuditTrail& 
   for (std::size_t index = 0; index < workers_.size(); ++index) {
     const bool administers = index >= index_of(control::ClientClass::administrator);
     const int nice = administers ? kAdminQueryNice : kUserQueryNice;
-    workers_[index] = std::make_unique<QueryWorker>(
-        administers ? Role::administrator : Role::reader, *this, hooks_.make_cache,
-        [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
+    for (auto& worker : workers_[index]) {
+      worker = std::make_unique<QueryWorker>(administers ? Role::administrator : Role::reader,
+                                             *this, hooks_.make_cache,
+                                             [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
+    }
   }
 }
 
@@ -214,8 +217,8 @@ void ControlService::relay_alert(Event event) {
 void ControlService::execute(ClientId client, const Principal& principal, const Lane& lane,
                              ControlRequest request) {
   if (classify(request).kind == RequestKind::state_query) {
-    return workers_[index_of(lane.client_class)]->submit(client, lane.uid, std::move(request),
-                                                         principal.bindings);
+    QueryWorker& worker = *workers_[index_of(lane.client_class)][is_quick_query(request) ? 1 : 0];
+    return worker.submit(client, lane.uid, std::move(request), principal.bindings);
   }
   const bool administers = principal.role() == Role::administrator;
   if (posted_ >= (administers ? kMaxPosted : kMaxPosted / 4)) {
@@ -266,7 +269,9 @@ void ControlService::on_gone(ClientId client, const Lane& lane, RequestKind kind
     audit_.abandon(client, [=, this] { post(forget); });
     return;
   }
-  const auto cancel = [=, this] { workers_[index_of(lane.client_class)]->cancel(client); };
+  const auto cancel = [=, this] {
+    for (const auto& worker : workers_[index_of(lane.client_class)]) worker->cancel(client);
+  };
   if (!audit_.abandon(client, cancel)) cancel();
 }
 

@@ -105,7 +105,8 @@ class ControlService final : public Control, public RequestGateway {
   std::uint64_t submissions_ = 0;
   control::ControlServer admin_;
   control::ControlServer public_;
-  std::array<std::unique_ptr<QueryWorker>, kRoles> workers_;
+  // For each role, one for slow queries and one for quick ones.
+  std::array<std::array<std::unique_ptr<QueryWorker>, 2>, kRoles> workers_;
 };
 
 }  // namespace clusterd::node_daemon

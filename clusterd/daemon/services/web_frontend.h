@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "clusterd/daemon/heap.h"
 #include "clusterd/daemon/services/http_listener.h"
 #include "clusterd/daemon/services/load_api.h"
 #include "clusterd/daemon/services/point_api.h"
@@ -22,19 +23,22 @@ namespace clusterd::node_daemon {
 class WebFrontend {
  public:
   // Site describes `node` and `with_actions`, and HttpListener describes `on_change`.
-  WebFrontend(Loop& loop, std::unique_ptr<StateCache> cache, const std::string& node,
-              bool with_actions, http::HttpServerOptions options,
+  WebFrontend(Loop& loop, const std::function<std::unique_ptr<StateCache>()>& make_cache,
+              const std::string& node, bool with_actions, http::HttpServerOptions options,
               std::function<void(const std::string&)> on_change)
-      : cache_(std::move(cache)),
-        site_(
-            node, [this](const Bindings& bindings) { return cache_->responder(bindings); },
-            with_actions),
+      : cache_(make_cache()),
+        slow_cache_(make_cache()),
+        site_(node, std::bind_front(&StateCache::reader, cache_.get()), with_actions),
+        slow_site_(node, std::bind_front(&StateCache::reader, slow_cache_.get()), with_actions),
         loop_(loop),
         points_({std::bind_front(&WebFrontend::run_on_worker, this)}),
-        listener_(loop, site_, with_points(std::move(options)), "web_listen",
+        listener_(loop, site_, with_slow_site(with_points(std::move(options))), "web_listen",
                   std::move(on_change)) {}
-  // The loop has stopped, so the server's thread must stop waiting for it before it can be joined.
-  ~WebFrontend() { cache_->close(); }
+  // The loop has stopped, so the server's threads must stop waiting for it before they are joined.
+  ~WebFrontend() {
+    cache_->close();
+    slow_cache_->close();
+  }
 
   [[nodiscard]] HttpListener& listener() { return listener_; }
 
@@ -44,6 +48,20 @@ class WebFrontend {
       job();
       return Worker::Completion([] {});
     });
+  }
+
+  http::HttpServerOptions with_slow_site(http::HttpServerOptions options) {
+    options.slow.kind_of = web::Site::slow_kind;
+    options.slow.get = [this](const HttpRequest& request) {
+      // The user decides by a forecast, so it must not lag.
+      if (web::Page::has_forecast(request)) slow_cache_->forget_status();
+      return slow_site_.get(request);
+    };
+    options.slow.on_idle = [this] {
+      slow_cache_->forget_status();
+      trim_heap();
+    };
+    return options;
   }
 
   http::HttpServerOptions with_points(http::HttpServerOptions options) {
@@ -67,7 +85,9 @@ class WebFrontend {
   }
 
   const std::unique_ptr<StateCache> cache_;
+  const std::unique_ptr<StateCache> slow_cache_;  // like slow_site_, for the slow lane's thread
   web::Site site_;
+  web::Site slow_site_;
   Loop& loop_;
   std::map<std::string, Worker> workers_;  // by repository; for the server's thread
   PointApi points_;

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/time.h"
 
@@ -16,6 +17,11 @@ struct HistoryLine {
   std::string json;  // an event as docs/reference/api.md describes it
 
   friend bool operator==(const HistoryLine&, const HistoryLine&) = default;
+};
+
+struct HistoryLines {
+  std::vector<HistoryLine> lines;  // oldest first
+  bool more = false;               // further events match
 };
 
 }  // namespace clusterd

@@ -50,7 +50,8 @@ Notice describe_recovery(const NamedRecovery& vm) {
 }
 
 Notice summarize_recoveries(std::vector<NamedRecovery> vms) {
-  std::ranges::sort(vms, [](const NamedRecovery& a, const NamedRecovery& b) {
+  const auto listed = vms.begin() + std::min<std::ptrdiff_t>(std::ssize(vms), kMaxListedItems);
+  std::partial_sort(vms.begin(), listed, vms.end(), [](const auto& a, const auto& b) {
     return std::tie(a.state, b.healthy_after, a.vm) < std::tie(b.state, a.healthy_after, b.vm);
   });
   const auto count = [&](RecoveryState state) {
@@ -61,8 +62,8 @@ Notice summarize_recoveries(std::vector<NamedRecovery> vms) {
   if (count(RecoveryState::unrecorded) == 0 && count(RecoveryState::unchecked) < std::ssize(vms)) {
     recovered = notice::recovery_count(count(RecoveryState::healthy), vms.size());
   }
-  std::vector<Notice> lines(vms.size());
-  std::ranges::transform(vms, lines.begin(), describe_recovery);
+  std::vector<Notice> lines(vms.size());  // those that are not listed are only counted
+  std::transform(vms.begin(), listed, lines.begin(), describe_recovery);
   return notice::recovery_summary(recovered, abbreviated_list(std::move(lines)));
 }
 

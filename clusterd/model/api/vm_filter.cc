@@ -1,8 +1,22 @@
 #include "clusterd/model/api/vm_filter.h"
 
+#include <algorithm>
+
 #include "clusterd/model/api/names.h"
 
 namespace clusterd {
+namespace {
+
+bool is_same_letter(char a, char b) {
+  const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c; };
+  return lower(a) == lower(b);
+}
+
+}  // namespace
+
+bool is_typed_name(std::string_view typed, std::string_view name) {
+  return std::ranges::equal(trimmed(typed), name, is_same_letter);
+}
 
 bool has_problem(const VmRow& vm) {
   switch (vm.state) {
@@ -30,8 +44,14 @@ bool has_problem(const VmRow& vm) {
 }
 
 bool VmFilter::matches(const VmRow& vm) const {
-  return vm.name.find(name) != std::string_view::npos && (node.empty() || vm.node == node) &&
-         (state.empty() || name_of(vm.state) == state) && (!problems || has_problem(vm));
+  const auto allows = [](const std::string& typed, std::string_view value) {
+    return typed.empty() || is_typed_name(typed, value) || trimmed(typed).empty();
+  };
+  const std::string part = trimmed(name);
+  const auto* found =
+      std::search(vm.name.begin(), vm.name.end(), part.begin(), part.end(), is_same_letter);
+  return (part.empty() || found != vm.name.end()) && allows(node, vm.node) &&
+         allows(state, name_of(vm.state)) && (!problems || has_problem(vm));
 }
 
 }  // namespace clusterd

@@ -3,7 +3,9 @@
 
 #include <string>
 #include <string_view>
+#include <vector>
 
+#include "clusterd/base/text.h"
 #include "clusterd/model/api/report.h"
 
 namespace clusterd {
@@ -25,7 +27,25 @@ struct VmRow {
 // Returns whether the VM's state or health needs attention. An operation in progress does not.
 [[nodiscard]] bool has_problem(const VmRow& vm);
 
-// A VM must meet every condition that is set.
+// Returns whether `typed` is `name`, apart from case and surrounding blanks.
+[[nodiscard]] bool is_typed_name(std::string_view typed, std::string_view name);
+
+// Returns the name of the report that a user means by `typed`, preferring the one with the same
+// case. If there is none, it returns `typed` without surrounding blanks.
+template <class Report>
+[[nodiscard]] std::string resolve_typed_name(std::string_view typed,
+                                             const std::vector<Report>& reports) {
+  std::string text = trimmed(typed);
+  const Report* similar = nullptr;
+  for (const Report& report : reports) {
+    if (report.name == text) return text;
+    if (similar == nullptr && is_typed_name(text, report.name)) similar = &report;
+  }
+  if (similar != nullptr) text = similar->name;
+  return text;
+}
+
+// A VM must meet every condition that is set. Case and surrounding blanks are ignored.
 struct VmFilter {
   std::string name;  // any part of the name
   std::string node;

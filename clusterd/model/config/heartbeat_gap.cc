@@ -67,6 +67,20 @@ bool needs_heartbeats(const Configuration& config) {
          config.cluster.conditions.on_storage_loss != OnStorageLoss::alert;
 }
 
+bool may_have_heartbeat_gaps(const Configuration& config) {
+  if (!config.resources.empty()) return true;
+  const auto may_be_block = [](const Need& need) {
+    return need.kind == NeedKind::writable_device || need.kind == NeedKind::network_disk ||
+           need.kind == NeedKind::pool_volume;
+  };
+  for (const auto& [name, vm] : config.vms) {
+    for (const auto& [key, device] : vm.domain.devices) {
+      if (std::ranges::any_of(device.needs, may_be_block)) return true;
+    }
+  }
+  return false;
+}
+
 const Need* HeartbeatGaps::find(const VmDeclaration& vm, const DomainFacts& domain) const {
   for (const auto& [key, device] : domain.devices) {
     for (const Need& need : device.needs) {

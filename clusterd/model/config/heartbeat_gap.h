@@ -18,6 +18,9 @@ namespace clusterd {
 // Returns whether the VM may run on several nodes, and requires none of the `storage_heartbeats`.
 [[nodiscard]] bool lacks_declared_heartbeat(const Configuration& config, const VmDeclaration& vm);
 
+// Returns false if HeartbeatGaps finds no disk in any declared domain, whatever the pools are.
+[[nodiscard]] bool may_have_heartbeat_gaps(const Configuration& config);
+
 // Refers to the configuration, which must outlive it unchanged.
 class HeartbeatGaps {
  public:

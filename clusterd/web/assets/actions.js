@@ -2,6 +2,7 @@
 "use strict";
 
 const TASK_POLL_MS = 1000;
+const MAX_TASK_MISSES = 5; // one response may come from a cache that is older than the task
 
 const byId = (id) => document.getElementById(id);
 const storageOf = (key) => (key === "login" ? localStorage : sessionStorage); // tabs share the login
@@ -9,12 +10,12 @@ const stored = (key) => JSON.parse(storageOf(key).getItem(key));
 const store = (key, value) => storageOf(key).setItem(key, JSON.stringify(value));
 
 // Returns the members of the JSON response and its `status`, which is 0 if there was no response.
-async function post(path, body = {}) {
+async function post(path, body = {}, signal = null) {
   const session = stored("login")?.session ?? "";
   let reply;
   try {
     const headers = { "Content-Type": "application/json", "Clusterd-Session": session };
-    const response = await fetch(`${location.origin}/api/v1${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+    const response = await fetch(`${location.origin}/api/v1${path}`, { method: "POST", headers, body: JSON.stringify(body), signal });
     const isJson = response.headers.get("Content-Type") === "application/json";
     reply = { ...(isJson ? await response.json() : { error: await response.text() }), status: response.status };
   } catch (error) {
@@ -28,11 +29,73 @@ function paragraph(text) {
   return element("p", {}, ...text.split("`").map((part, i) => (i % 2 ? element("code", {}, part) : part)));
 }
 
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+// ---- Following tasks ----
+
+// Each is {id, show, isWanted, misses}. Several may follow one task.
+const followers = new Set();
+let polling = false;
+
+// Returns {tasks} if this node knows the current tasks, and otherwise {problem}.
+async function readTasks(ids) {
+  const path = ids.length === 1 ? `/tasks/${ids[0]}` : "/tasks";
+  try {
+    const response = await read(`${location.origin}/api/v1${path}`, { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) });
+    if (response.status === 401) return { problem: "log in to see its state" };
+    const { tasks, synced, code } = await response.json();
+    if (code === "task_unknown") return { tasks: [] };
+    return synced ? { tasks } : { problem: "this node is not synced, so its state is unknown" };
+  } catch (error) {
+    return { problem: "this node does not respond, so its state is unknown" };
+  }
+}
+
+const toneOfResult = (result) => ({ succeeded: "ok", failed: "bad" })[result] ?? "warn";
+const messagesOf = (notices) => notices.map(({ message }) => message);
+
+// Returns {tone, code, lines, ended}. A task that is `kept` has its result, and only awaits cleanup.
+function stateOfTask(follower, { tasks, problem }) {
+  const line = (text) => `Task ${follower.id}: ${text}`;
+  const task = tasks?.find(({ id }) => id === follower.id);
+  if (tasks) follower.misses = task ? 0 : follower.misses + 1;
+  if (follower.misses >= MAX_TASK_MISSES) {
+    return { tone: "warn", code: "task_unknown", lines: [line("it is no longer listed. The page Events has its result")], ended: true };
+  }
+  if (task?.ended || task?.state === "kept") {
+    return { tone: toneOfResult(task.result), code: task.result, lines: [line(task.result), ...messagesOf(task.notices)], ended: true };
+  }
+  return { tone: problem ? "warn" : "busy", code: "accepted", lines: [line(problem ?? task?.detail?.message ?? task?.state ?? "accepted")] };
+}
+
+// Calls `show` with each state of a task, until it has ended or `isWanted` returns false. One
+// request serves all tasks.
+async function followTask(id, show, isWanted = () => true) {
+  followers.add({ id, show, isWanted, misses: 0 });
+  if (polling) return;
+  polling = true;
+  while (followers.size > 0) {
+    const asking = [...followers];
+    const known = await readTasks([...new Set(asking.map((one) => one.id))]);
+    for (const follower of asking) {
+      const state = follower.isWanted() && stateOfTask(follower, known);
+      if (!state || state.ended) followers.delete(follower);
+      if (state) follower.show(state);
+    }
+    await sleep(TASK_POLL_MS);
+  }
+  polling = false;
+}
+
+// ---- One action ----
+
 let shownResult = null;
 
-// Shows the outcome of an action, or nothing for null. A task is followed until it has ended.
+// Shows the outcome of an action, or nothing for null. A task is followed until it has ended, also
+// on the next pages of this tab.
 function showResult(result) {
   shownResult = result;
+  store("result", result?.task ? result : null);
   const box = byId("result");
   box.className = result?.tone ?? "";
   box.dataset.code = result?.code ?? "";
@@ -43,23 +106,12 @@ function showResult(result) {
   if (result.task) follow(result);
 }
 
-const toneOfTask = (task) => ({ succeeded: "ok", failed: "bad" })[task.result] ?? "warn";
-
-async function follow(result) {
-  const progress = byId("result").firstChild.appendChild(element("p", { className: "quiet" }));
-  while (shownResult === result) {
-    const task = await read(`${location.origin}/api/v1/tasks/${result.task}`, { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) })
-      .then((response) => response.json())
-      .then(({ tasks, synced }) => (synced ? tasks[0] : null))
-      .catch(() => null);
-    if (task?.ended && shownResult === result) {
-      const tone = toneOfTask(task);
-      const lines = [`Task ${task.id}: ${task.result}`, ...task.notices.map(({ message }) => message), ...result.lines];
-      return showResult({ tone, code: task.result, title: result.title, lines });
-    }
-    patch(progress, paragraph(`Task ${result.task}: ${task?.detail?.message ?? task?.state ?? "its state is unknown"}`));
-    await new Promise((resolve) => setTimeout(resolve, TASK_POLL_MS));
-  }
+function follow(result) {
+  const progress = byId("result").firstChild.appendChild(element("div", { className: "quiet" }, paragraph(`Task ${result.task}`)));
+  followTask(result.task, ({ tone, code, lines, ended }) => {
+    if (ended) showResult({ tone, code, title: result.title, lines: [...lines, ...result.lines] });
+    else patch(progress.firstChild, paragraph(lines[0]));
+  }, () => shownResult === result);
 }
 
 let acting = false;
@@ -72,10 +124,16 @@ function mayAct(title) {
   return Boolean(stored("login")) && !outdated;
 }
 
-// Describes the reply to an action that was not accepted.
-function failureOf({ status, error }) {
-  const rejected = (status >= 400 && status < 500) || status === 503;
-  return { tone: rejected ? "bad" : "warn", line: `${rejected ? "Rejected" : "The result is unknown"}: ${error}` };
+// Returns {tone, code, lines, task} for the reply to an action. It is final unless it has a task.
+function outcomeOf({ status, code, error, task, result, notices }) {
+  if (status !== 202) {
+    const rejected = (status >= 400 && status < 500) || status === 503;
+    return { tone: rejected ? "bad" : "warn", code: code ?? "unknown", lines: [`${rejected ? "Rejected" : "The result is unknown"}: ${error}`] };
+  }
+  const lines = messagesOf(notices.filter((notice) => !notice.code.startsWith("task_")));
+  if (task) return { tone: "busy", code: "accepted", lines, task };
+  const first = result ? `Result: ${result}` : "The cluster has accepted the command, but reports no result. Check the status";
+  return { tone: toneOfResult(result), code: result ?? "unknown", lines: [first, ...lines] };
 }
 
 // Sends the action that the data attributes of a button or a form describe.
@@ -85,14 +143,8 @@ async function act({ post: path, title, back }, body) {
   showResult({ tone: "busy", title, lines: ["Waiting for the cluster."] });
   const reply = await post(path, body);
   acting = false;
-  if (reply.status !== 202) {
-    const { tone, line } = failureOf(reply);
-    return showResult({ tone, code: reply.code, title, lines: [line] });
-  }
-  const lines = reply.notices.filter(({ code }) => !code.startsWith("task_")).map(({ message }) => message);
-  if (!reply.task) lines.unshift("The cluster has accepted the command.");
-  const result = { tone: "busy", code: "accepted", title, lines, task: reply.task };
-  if (!back) return showResult(result);
+  const result = { ...outcomeOf(reply), title };
+  if (reply.status !== 202 || !back) return showResult(result);
   store("result", result);
   location.replace(back);
 }
@@ -107,8 +159,9 @@ document.addEventListener("submit", (event) => {
   if (form.method !== "dialog") return;
   event.preventDefault();
   const fields = Object.fromEntries(new FormData(form));
+  // A target that has been disabled since its choice must not turn into "the best node".
+  for (const { name, value } of form.querySelectorAll("[type=radio]:checked")) fields[name] = value;
   if (form.dataset.post) act(form.dataset, fields);
 });
 
 showResult(stored("result"));
-store("result", null);

@@ -4,6 +4,7 @@
 "use strict";
 
 const SESSION_CHECK_MS = 15_000;
+const LOGOUT_TIMEOUT_MS = 10_000;
 
 const loginForm = byId("login").firstElementChild;
 const loginError = byId("login-error");
@@ -54,7 +55,8 @@ async function onSessionEnded({ code, error }) {
   if (isAbandoned()) return logOut();
   setLogin(null);
   if (!signedOut && await signOn()) return;
-  if (sessionWasValid && !stored("login")) showResult({ tone: "warn", code, title: error });
+  // The result of a long task matters more, and the header shows the missing login.
+  if (sessionWasValid && !stored("login") && !shownResult?.task) showResult({ tone: "warn", code, title: error });
 }
 
 async function checkSession() {
@@ -97,17 +99,25 @@ async function logIn(fields) {
   if (reply.status !== 200) return showFormError(reply);
   sessionWasValid = true;
   setLogin(reply);
-  showResult(null);
+  if (!shownResult?.task) showResult(null);
   byId("login").close();
 }
 
+// Without a reply the session stays valid, so the page keeps it for another attempt. A session of the
+// proxy is useless after the logout there, whose failure the browser shows.
 async function logOut() {
   signedOut = true;
-  const sent = post("/logout");
+  showResult({ tone: "busy", code: "logging_out", title: "Logging out" });
+  const sent = post("/logout", {}, AbortSignal.timeout(LOGOUT_TIMEOUT_MS));
+  if (viaProxy) setLogin(null);
+  const { status, code } = await sent;
+  if (viaProxy) return leaveProxy();
+  if (status !== 200 && code !== "api_session_ended" && stored("login")) {
+    const lines = ["The node has not confirmed the logout, so your session may still be valid. Try again."];
+    return showResult({ tone: "bad", code: "logout_failed", title: "You are still logged in", lines });
+  }
   setLogin(null);
   showResult(null);
-  await sent;
-  if (viaProxy) leaveProxy();
 }
 
 // The change ends all sessions of the user, so that a stolen copy of this one is useless too.

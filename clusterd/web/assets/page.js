@@ -12,6 +12,7 @@ const offline = () => document.getElementById("offline");
 const live = () => document.getElementById("live");
 let busy = false;
 let outdated = false;
+let refreshedAt = 0;
 
 const storedSession = () => JSON.parse(localStorage.getItem("login"))?.session ?? ""; // see login.js
 // Like fetch(), for a GET request. The session decides which VMs the response has.
@@ -26,8 +27,10 @@ function patch(old, next) {
   for (const { name } of [...old.attributes]) {
     if (!next.hasAttribute(name) && !keeps(name)) old.removeAttribute(name);
   }
+  // A radio button that becomes the default would replace the user's choice.
+  const overrides = (name) => name === "checked" && old.type === "radio" && old.form?.querySelector(`[name=${old.name}]:checked`);
   for (const { name, value } of next.attributes) {
-    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    if (old.getAttribute(name) !== value && !overrides(name)) old.setAttribute(name, value);
   }
   const named = new Map([...old.children].filter((child) => child.id).map((child) => [child.id, child]));
   let place = old.firstChild;
@@ -69,6 +72,7 @@ async function refresh() {
   try {
     while (outdated) {
       outdated = false;
+      refreshedAt = performance.now();
       const response = await read(location.href, { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) });
       // The page of a VM that was deleted has the status 404, and is shown like any other.
       if (!response.ok && response.status !== 404) throw new Error(await response.text());
@@ -221,6 +225,8 @@ async function probe() {
     if (response.headers.has("Clusterd-User")) viaProxy = true;
     if (!response.ok) markDisconnected();
     else if (live().className === "lost") listen();
+    // Ages, progress and load change without a log entry, and so without an event.
+    else if (stream.isOpen && performance.now() - refreshedAt >= PROBE_INTERVAL_MS / 2) refresh();
   } catch (error) {
     markDisconnected();
   } finally {

@@ -1,175 +1,123 @@
-// The parts of the pages of VMs that the server cannot render: the selection and its results, the
-// restore points, and the YAML. It runs after page.js, and its handlers also use actions.js.
+// The parts of the pages of VMs that the server cannot render: the selection and its results, and the
+// YAML. It runs after page.js, and its handlers also use actions.js.
 "use strict";
 
-const SHOWN_POINTS = 7;
-const POINT_TIMEOUT_MS = 40_000;
-const POINT_RETRY_MS = 30_000;
-const PARALLEL_ACTIONS = 4; // an operator may have eight open commands
+// These rejections end when other commands of the user or the cluster have ended.
+const BUSY_CODES = ["control_too_many_commands", "task_too_many_commands"];
+const BUSY_RETRIES = 10;
+const BUSY_PAUSE_MS = 2000;
 
 const find = (selector) => document.querySelector(selector);
 const findAll = (selector) => [...document.querySelectorAll(selector)];
-const dateOf = (time) => `${time.slice(0, 10)} ${time.slice(11, 19)} UTC`;
 
 // ---- The selection in the table of VMs ----
 
+// The names outlive their rows, which sorting, paging, a filter or a change of state can remove.
+const selectedVms = new Set();
+const vmBoxes = () => findAll("#vms [name=vm]");
+
 function showSelection() {
-  if (!find("#selection")) return;
-  const boxes = findAll("#vms [name=vm]");
-  const count = boxes.filter((box) => box.checked).length;
-  const text = count ? `${count} selected` : "Select VMs to act on them";
+  const form = find("#selection");
+  if (!form) return;
+  const boxes = vmBoxes();
+  for (const box of boxes) box.checked = selectedVms.has(box.value);
+  const [count, shown] = [selectedVms.size, boxes.filter((box) => box.checked).length];
+  const tooMany = count > Number(form.dataset.limit);
+  let text = count ? `${count} selected` : "Select VMs to act on them";
+  if (shown < count) text += `, ${count - shown} not on this page`;
+  if (tooMany) text += `. Select at most ${form.dataset.limit}`;
   if (find("#selected").textContent !== text) find("#selected").textContent = text;
-  for (const button of findAll("#selection button")) button.disabled = count === 0;
-  Object.assign(find("#select-all"), { checked: count > 0 && count === boxes.length, indeterminate: count > 0 && count < boxes.length });
+  for (const button of findAll("#selection [name=action]")) button.disabled = count === 0 || tooMany;
+  find("#clear-selection").disabled = count === 0;
+  Object.assign(find("#select-all"), { checked: shown > 0 && shown === boxes.length, indeterminate: shown > 0 && shown < boxes.length });
+}
+
+function selectVms(boxes, checked) {
+  for (const { value } of boxes) {
+    if (checked) selectedVms.add(value);
+    else selectedVms.delete(value);
+  }
+  showSelection();
 }
 
 document.addEventListener("change", ({ target }) => {
-  if (target.id === "select-all") for (const box of findAll("#vms [name=vm]")) box.checked = target.checked;
+  if (target.id === "select-all") selectVms(vmBoxes(), target.checked);
+  else if (target.matches("#vms [name=vm]")) selectVms([target], target.checked);
+});
+
+document.addEventListener("click", ({ target }) => {
+  if (target.id !== "clear-selection") return;
+  selectedVms.clear();
   showSelection();
 });
 
-function showOutcome(cell, tone, code, text) {
+document.addEventListener("formdata", ({ target, formData }) => {
+  if (target.id !== "selection") return;
+  formData.delete("vm");
+  for (const name of selectedVms) formData.append("vm", name);
+});
+
+// ---- The results of a selection ----
+
+function showOutcome(cell, { tone, code, lines }) {
+  const text = lines.join(". ");
+  if (cell.dataset.text === text) return;
   cell.className = `outcome ${tone}`;
-  cell.dataset.code = code;
+  Object.assign(cell.dataset, { code, text });
   cell.replaceChildren(paragraph(text));
 }
 
-// Sends the action of one row, and returns its task, if it has one.
+async function postRow(cell) {
+  const { path, to } = cell.dataset;
+  for (let retries = 0; ; retries += 1) {
+    const reply = await post(path, to ? { to } : {});
+    if (!BUSY_CODES.includes(reply.code) || retries === BUSY_RETRIES) return reply;
+    showOutcome(cell, { tone: "busy", code: "sent", lines: ["Waiting for other commands to end"] });
+    await sleep(BUSY_PAUSE_MS);
+  }
+}
+
+// Sends the action of one row, and follows its task. Returns whether the next row should be sent.
 async function sendRow(cell) {
-  showOutcome(cell, "busy", "sent", "Waiting for the cluster");
-  const reply = await post(cell.dataset.path);
-  if (reply.status !== 202) {
-    const { tone, line } = failureOf(reply);
-    showOutcome(cell, tone, reply.code ?? "unknown", line);
-    return null;
+  showOutcome(cell, { tone: "busy", code: "sent", lines: ["Waiting for the cluster"] });
+  const reply = await postRow(cell);
+  // Nothing has changed, and the other rows would fail in the same way.
+  if ([401, 503].includes(reply.status) || reply.code === "api_session_ended" || BUSY_CODES.includes(reply.code)) {
+    showOutcome(cell, { tone: "warn", code: "unsent", lines: [`Not sent: ${reply.error}`] });
+    return false;
   }
-  showOutcome(cell, "busy", "accepted", reply.task ? `Task ${reply.task}` : ["Accepted", ...reply.notices.map(({ message }) => message)].join(". "));
-  return reply.task;
+  // The VM has arrived with its affinity group.
+  const outcome = reply.code === "migrate_already_on_node"
+    ? { tone: "ok", code: "succeeded", lines: [`It has already moved to ${cell.dataset.to}`] }
+    : outcomeOf(reply);
+  const { task, lines: warnings } = outcome;
+  showOutcome(cell, task ? { ...outcome, lines: [`Task ${task}`, ...warnings] } : outcome);
+  if (task) followTask(task, (state) => showOutcome(cell, { ...state, lines: [...state.lines, ...warnings] }));
+  return reply.status !== 0;
 }
 
-// Shows the state of the tasks in `open`, a map from each cell to its task, and removes those that
-// have ended.
-async function followRows(open) {
-  const wanted = [...open];
-  const list = await read(`${location.origin}/api/v1/tasks`, { signal: AbortSignal.timeout(PAGE_TIMEOUT_MS) })
-    .then((response) => response.json())
-    .catch(() => null);
-  for (const [cell, id] of wanted) {
-    const task = list?.synced ? list.tasks.find((one) => one.id === id) : null;
-    if (!task?.ended) {
-      showOutcome(cell, task ? "busy" : "warn", "accepted", `Task ${id}: ${task?.detail?.message ?? task?.state ?? "its state is unknown"}`);
-      continue;
-    }
-    const causes = task.result === "succeeded" ? [] : task.notices.map(({ message }) => message);
-    showOutcome(cell, toneOfTask(task), task.result, [`Task ${id}: ${task.result}`, ...causes].join(". "));
-    open.delete(cell);
-  }
-}
-
-// Each VM has its own command, so a rejection of one does not affect the others.
+// Each VM has its own command, so a rejection of one does not affect the others. A command returns
+// as soon as its task is open, so sending them one by one is fast, and keeps the forecast's order.
 async function runBatch() {
-  if (!mayAct(find("#confirm h2").textContent)) return;
-  const queue = findAll("#batch [data-code=planned]");
+  const button = find("#decision .primary");
+  if (!button || button.disabled || !mayAct(find("#confirm h2").textContent)) return;
+  const queue = findAll("#batch :is([data-code=planned], [data-code=unsent])");
   // The forecast for the new states of the VMs must not replace the results.
   for (const part of findAll("#batch .outcome, #batch-heading, #decision")) part.toggleAttribute("data-preserve", true);
   find("#batch-heading").textContent = "Result";
-  find("#decision .primary").disabled = true;
-  for (const cell of queue) showOutcome(cell, "quiet", "queued", "Not sent yet. Keep this page open");
-  const open = new Map();
-  let senders = PARALLEL_ACTIONS;
-  const send = async () => {
-    for (let cell; (cell = queue.shift());) {
-      const task = await sendRow(cell);
-      if (task) open.set(cell, task);
-    }
-    senders -= 1;
-  };
-  for (let i = 0; i < PARALLEL_ACTIONS; i += 1) send();
-  while (senders > 0 || open.size > 0) {
-    await new Promise((resolve) => setTimeout(resolve, TASK_POLL_MS));
-    await followRows(open);
+  button.disabled = true;
+  for (const cell of queue) showOutcome(cell, { tone: "quiet", code: "queued", lines: ["Not sent yet. Keep this page open"] });
+  for (const cell of queue) {
+    if (!await sendRow(cell)) break;
   }
+  for (const cell of findAll("#batch [data-code=queued]")) showOutcome(cell, { tone: "warn", code: "unsent", lines: ["Not sent"] });
+  const unsent = findAll("#batch [data-code=unsent]").length;
+  if (unsent > 0) Object.assign(button, { disabled: false, textContent: `Send the remaining ${unsent}` });
 }
 
 document.addEventListener("submit", ({ target }) => {
   if (target.matches(".batch")) runBatch();
 });
-
-// ---- Restore points ----
-
-// Returns {points}, newest first, or {code, error}.
-async function readPoints(query) {
-  try {
-    const response = await read(`${location.origin}/api/v1/restore-points?${new URLSearchParams(query)}`, { signal: AbortSignal.timeout(POINT_TIMEOUT_MS) });
-    const reply = await response.json();
-    return response.ok ? { points: reply.points.sort((a, b) => b.time.localeCompare(a.time)) } : reply;
-  } catch (error) {
-    return { code: "no_response", error: "The node did not respond" };
-  }
-}
-
-const targetsOf = (point, state) => point.disks.filter((disk) => disk.state === state).map(({ target }) => target).join(", ");
-
-function coded(name, code, className, ...children) {
-  const made = element(name, { className }, ...children);
-  made.dataset.code = code;
-  return made;
-}
-
-function pointRow(vm, point) {
-  const facts = [point.name, point.repository, point.consistency, targetsOf(point, "stored")].filter(Boolean).join(", ");
-  const query = new URLSearchParams({ repository: point.repository, point: point.id });
-  const restore = element("a", { href: `/confirm/vms/${vm}/restore?${query}` }, "Restore\u2026");
-  restore.dataset.needs = "administrator";
-  const row = element("li", {},
-    element("div", {}, element("b", {}, dateOf(point.time)), " ", element("span", { className: "quiet" }, facts),
-      point.complete ? "" : coded("span", "incomplete", "reason", `The point lacks ${targetsOf(point, "missing")}.`)),
-    element("span", { className: "actions" }, restore));
-  row.dataset.point = point.id;
-  return row;
-}
-
-let shownListing = null;
-
-// Listing a repository is slow, so this does it only when the VM's backups have changed.
-async function showPoints() {
-  const { vm, uuid, listing } = find("#restore-points")?.dataset ?? {};
-  if (!vm || listing === shownListing) return;
-  shownListing = listing;
-  const { points: named, code, error } = await readPoints({ vm });
-  // The name also finds the points of an earlier VM, which must not be offered for this one.
-  const points = named?.filter((point) => point.uuid === uuid);
-  const box = find("#point-list");
-  if (!box || listing !== shownListing) return;
-  if (!points) {
-    box.replaceChildren(coded("p", code, "reason", `The restore points cannot be listed. ${error}`));
-    return void setTimeout(() => { shownListing = null; showPoints(); }, POINT_RETRY_MS);
-  }
-  const list = (some) => element("ul", { className: "groups rows" }, ...some.map((point) => pointRow(vm, point)));
-  const older = points.slice(SHOWN_POINTS);
-  box.replaceChildren(
-    points.length ? list(points.slice(0, SHOWN_POINTS)) : coded("p", "empty", "", "The VM has no restore points."),
-    older.length ? element("details", {}, element("summary", {}, `Show ${older.length} older`), list(older)) : "");
-}
-
-// A restore can be confirmed only after its forecast has named the data that is lost.
-async function showChosenPoint() {
-  const box = find("#chosen-point");
-  if (!box) return;
-  const button = find("#decision .primary");
-  button.disabled = true;
-  const { vm, repository, point: id } = box.dataset;
-  const { points, code, error } = await readPoints({ vm, repository });
-  const point = points?.find((one) => one.id === id);
-  if (!point) return box.replaceChildren(coded("p", code ?? "api_unknown_point", "danger", error ?? `${vm} has no restore point ${id} in ${repository}.`));
-  const [kept, missing] = [targetsOf(point, "excluded"), targetsOf(point, "missing")];
-  box.replaceChildren(
-    coded("p", "data_lost", "danger", `Everything written to ${targetsOf(point, "stored")} since ${dateOf(point.time)} will be lost.`),
-    coded("p", "same_targets", "", "The restore is rejected if a disk has changed its target since then."),
-    kept ? coded("p", "disks_kept", "", `The point excludes ${kept}, so that data will not change.`) : "",
-    missing ? coded("p", "incomplete", "", `The point lacks ${missing}. The restore is rejected if ${vm} has such a disk now.`) : "");
-  button.disabled = false;
-}
 
 // ---- YAML ----
 
@@ -184,8 +132,8 @@ document.addEventListener("click", async ({ target }) => {
   target.textContent = "Reload";
 });
 
-document.addEventListener("refreshed", () => { showSelection(); showPoints(); });
-addEventListener("pageshow", showSelection); // the browser restores the checkboxes after "Back"
-showSelection();
-showPoints();
-showChosenPoint();
+// The browser restores the checkboxes after "Back".
+const adoptCheckedVms = () => selectVms(vmBoxes().filter((box) => box.checked), true);
+document.addEventListener("refreshed", showSelection);
+addEventListener("pageshow", adoptCheckedVms);
+adoptCheckedVms();

@@ -162,6 +162,29 @@ TEST_CASE("recording: events of every kind survive a round trip") {
   CHECK(kinds.size() == std::variant_size_v<Event>);
 }
 
+TEST_CASE("recording: a lazy segment has the same steps and the same errors") {
+  const std::string all = sample_segment();
+  for (const std::size_t size : {std::size_t{3}, std::size_t{12}, all.size() / 2, all.size()}) {
+    const std::string bytes = all.substr(0, size);
+    const auto parsed = parse_segment(bytes);
+    const auto indexed = LazySegment::parse(bytes);
+    if (const auto* problem = std::get_if<std::string>(&parsed)) {
+      CHECK(std::get<std::string>(indexed) == *problem);
+      continue;
+    }
+    const Segment& segment = whole(parsed);
+    const auto& lazy = std::get<LazySegment>(indexed);
+    CHECK(lazy.head().checkpoint == segment.head.checkpoint);
+    REQUIRE(lazy.steps() == segment.steps.size());
+    for (std::size_t i = 0; i < lazy.steps(); ++i) {
+      const RecordedStep step = lazy.step(i);
+      CHECK(bytes_of(step.input.event) == bytes_of(segment.steps[i].input.event));
+      CHECK(step.input.now == segment.steps[i].input.now);
+      CHECK(step.effects == segment.steps[i].effects);
+    }
+  }
+}
+
 TEST_CASE("recording: a truncated tail is ignored, at any length") {
   const std::string bytes = sample_segment();
   std::size_t steps = 0;

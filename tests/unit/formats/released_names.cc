@@ -58,8 +58,8 @@ TEST_CASE("formats: JSON documents keep their keys, types, units and values") {
     add("rebalance", to_json(filled<RebalanceReport>(i)));
     ClusterState state;
     state.failovers[1] = filled<FailoverRecord>(i);
-    add("failovers", failovers_json(state, std::nullopt, Duration(7)));
-    add("history", history_json(GetHistory{}, {}, {history_line(state, filled<HistoryEvent>(i))}));
+    add("failovers", to_json(report_failovers(state, std::nullopt, Duration(7))));
+    add("history", history_json({{history_line(state, filled<HistoryEvent>(i))}}));
     add("diagnostics", diagnostics_json(state, VmId{}, NodeId(1), {filled<SavedDiagnostics>(i)}));
   }
   check_kept("json.txt", lines);

@@ -10,8 +10,8 @@
 #include "clusterd/codec/json_report.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/api/storage_report.h"
+#include "clusterd/model/config/query_digests.h"
 #include "clusterd/model/vm/need_notice.h"
-#include "clusterd/runtime/query_digests.h"
 #include "clusterd/runtime/query_worker.h"
 #include "clusterd/runtime/read_requests.h"
 #include "tests/support/catch.h"
@@ -57,7 +57,7 @@ LocalView synced_view() {
 }
 
 nlohmann::json cluster_status(StateCache& cache) {
-  return nlohmann::json::parse(cache.responder()(GetStatus{}).payload).at("cluster");
+  return nlohmann::json::parse(cache.reader()->ask(GetStatus{}).payload).at("cluster");
 }
 
 }  // namespace
@@ -80,7 +80,7 @@ TEST_CASE("state cache: each reply reflects the latest state of the loop") {
   StateCache cache(*running.loop, [&] {
     return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
   });
-  const auto cached = [&] { return cache.responder()(GetHistory{}).payload; };
+  const auto cached = [&] { return cache.reader()->ask(GetHistory{}).payload; };
   const auto direct = [&] {
     const ClusterState& state = cluster.state();
     return serve_query(GetHistory{}, state, synced_view(), state.time, reserve).payload;
@@ -103,9 +103,7 @@ TEST_CASE("state cache: while the loop is blocked, the last state is reported as
   const RunningLoop running;
   StateCache cache(
       *running.loop,
-      [&] {
-        return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
-      },
+      [&] { return StateCache::Source{cluster.state(), synced_view(), cluster.state().time}; },
       Duration(50));
   CHECK(cluster_status(cache).at("synced") == true);
   std::atomic<bool> hang = true;
@@ -133,29 +131,59 @@ TEST_CASE("state cache: between requests, all caches keep one copy") {
   StateCache other(*running.loop, source, StateCache::kDefaultTimeout, nullptr, readers);
   REQUIRE(one.query(GetStatus{}).code == ReplyCode::done);
   const std::weak_ptr<const ClusterState> first = readers->newest;
-  auto responder = other.responder();
+  auto reader = other.reader();
   CHECK(readers->newest == first.lock());
 
   running.on_loop([&] { cluster.state().position.index = LogIndex(2); });
   REQUIRE(one.query(GetStatus{}).code == ReplyCode::done);
   CHECK(readers->newest->position.index == LogIndex(2));
   CHECK_FALSE(first.expired());
-  responder = nullptr;
+  reader = nullptr;
   running.on_loop([] {});
   CHECK(first.expired());
+}
+
+TEST_CASE("recent status: it is shared only for the same state, view and roles, and briefly") {
+  ClusterBuilder cluster;
+  cluster.node("n1").vm("web", {.on = "n1"});
+  LocalView local = synced_view();
+  ReserveWatch reserve;
+  RecentStatus recent;
+  const auto status = [&](Duration later, const Bindings& bindings = {}) {
+    const ClusterState& state = cluster.state();
+    return recent.get(Reports(state, local, state.time + later, reserve, nullptr, bindings),
+                      bindings);
+  };
+  const auto first = status(Duration(0));
+  CHECK(status(RecentStatus::kLifetime - Duration(1)) == first);
+  CHECK(status(Duration(0), {RoleBinding{Role::reader, {{"team", {"shop"}}}}})->vms.empty());
+  CHECK(status(Duration(0))->vms.size() == 1);
+  CHECK(status(RecentStatus::kLifetime) != first);
+
+  const auto before = status(Duration(0));
+  cluster.state().position.index = cluster.state().position.index.next();
+  CHECK(status(Duration(0)) != before);
+
+  for (int number = 0; number < 1000; ++number) cluster.vm("vm" + std::to_string(number));
+  Configuration& config = cluster.state().config;
+  config.version = config.version.next();
+  const auto large = status(Duration(0));
+  CHECK(large->vms.size() == 1001);
+  cluster.state().position.index = cluster.state().position.index.next();
+  CHECK(status(RecentStatus::lag(1001) - Duration(1)) == large);
+  CHECK(status(RecentStatus::lag(1001)) != large);
+  local.quorate = false;
+  CHECK(status(RecentStatus::lag(1001))->vms.front().state == VmStatus::unknown);
 }
 
 TEST_CASE("state cache: close() ends the wait for the first copy") {
   const auto loop = std::move(qb::MainLoop::create()).value();  // never runs
   const ClusterState state;
   StateCache cache(
-      *loop,
-      [&] {
-        return StateCache::Source{state, synced_view(), state.time};
-      },
+      *loop, [&] { return StateCache::Source{state, synced_view(), state.time}; },
       Duration(3'600'000));
   std::thread closer([&] { cache.close(); });
-  CHECK(cache.responder()(GetStatus{}).code == ReplyCode::unavailable);
+  CHECK(cache.reader() == nullptr);
   closer.join();
 }
 
@@ -171,7 +199,7 @@ TEST_CASE("state cache: an invalid query is rejected before it reaches the engin
   for (const ControlRequest& request :
        std::vector<ControlRequest>{ExplainVm{"\x1b[2J"}, WhatIf{{"\xff"}}, too_late}) {
     CHECK(cache.query(request).code == ReplyCode::usage);
-    CHECK(cache.responder()(request).code == ReplyCode::usage);
+    CHECK(cache.reader()->ask(request).code == ReplyCode::usage);
   }
   ApplyConfiguration dry_run;
   dry_run.dry_run = true;

@@ -107,6 +107,29 @@ TEST_CASE("checkers: R36 catches an evacuation to a node with a condition") {
   CHECK(bench.rule() == "R36");
 }
 
+TEST_CASE("checkers: V7 catches a migration whose result contradicts what happened") {
+  Bench bench;
+  const TaskId id{{Epoch(1), LogIndex(1)}};
+  Task task{.id = id, .kind = TaskKind::migration, .subject = "vm1", .vm = vm_id(1)};
+  task.status = TaskStatus{TaskActivity::running, "finishing", NodeId(2)};
+  bench.state.position.index = LogIndex(1);
+  bench.state.tasks.open.emplace(id, task);
+  bench.checkers.on_applied(NodeId(1), 1, bench.state);
+  CHECK_FALSE(bench.checkers.violation());
+  const bool succeeds = GENERATE(false, true);
+  task.result = TaskResult{succeeds ? TaskOutcome::succeeded : TaskOutcome::failed, {}};
+  task.ended = task.since + Duration(1000);
+  HistoryEvent& event = bench.state.history[1];
+  event.at = *task.ended;
+  event.kind = EventKind::migration_completed;
+  event.vm = task.vm;
+  bench.state.position.index = LogIndex(2);
+  bench.state.tasks.open.clear();
+  bench.state.tasks.ended.push_back(task);
+  bench.checkers.on_applied(NodeId(1), 1, bench.state);
+  CHECK(bench.rule() == "V7");
+}
+
 TEST_CASE("checkers: R38 catches a host that asks to be fenced without another doing better") {
   Bench bench;
   bench.view.responsive_for = std::chrono::minutes(1);

@@ -64,8 +64,8 @@ std::string timeline_of(const std::vector<RecordedFile>& files, ReplayOptions op
   return text;
 }
 
-std::map<std::string, std::string> by_name(const std::vector<std::string>& segments) {
-  std::map<std::string, std::string> named;
+std::map<std::string, CompressedText> by_name(const std::vector<std::string>& segments) {
+  std::map<std::string, CompressedText> named;
   for (const std::string& bytes : segments)
     named.emplace(fmt::format("{:08}", named.size()), bytes);
   return named;
@@ -77,7 +77,7 @@ ctl::RedactedRecording redacted(const std::vector<std::string>& segments) {
 
 std::vector<RecordedFile> files_of(const ctl::RedactedRecording& recording) {
   std::vector<std::string> segments;
-  for (const auto& [name, bytes] : recording.segments) segments.push_back(bytes);
+  for (const auto& [name, bytes] : recording.segments) segments.push_back(bytes.text());
   return files_of(segments);
 }
 
@@ -369,10 +369,12 @@ TEST_CASE("redaction: clusters that differ only in a password have the same reco
     CHECK(first.problems.empty());
     REQUIRE(std::ssize(first.segments) == std::ssize(one) - from);
     CHECK(replay(files_of(first), {}).equal());
-    for (const auto& [name, bytes] : first.segments) {
-      const auto differs = std::ranges::mismatch(bytes, second.segments.at(name)).in1;
+    for (const auto& [name, segment] : first.segments) {
+      const std::string bytes = segment.text();
+      const std::string same = second.segments.at(name).text();
+      const auto differs = std::ranges::mismatch(bytes, same).in1;
       INFO("segment " << name << " after " << from << ", byte " << differs - bytes.begin());
-      CHECK(static_cast<bool>(bytes == second.segments.at(name)));
+      CHECK(static_cast<bool>(bytes == same));
     }
   }
 }
@@ -400,7 +402,7 @@ TEST_CASE("redaction: random runs keep their decisions, and lose the digests of 
       CHECK(recording.segments.size() == part.size());
       CHECK(replay(files_of(recording), {}).equal());
       CHECK(std::ranges::none_of(recording.segments, [&](const auto& segment) {
-        return digests.occur_in(segment.second);
+        return digests.occur_in(segment.second.text());
       }));
     }
   }
@@ -411,9 +413,9 @@ TEST_CASE("redaction: a log or a document loses its digests, and keeps its numbe
         R"({"point":"[hidden]","id":"[hidden]"})");
   CHECK(ctl::hide_digests_in("https:cd.iso?12345678901234567890@x, vm1.0123456789abcdef") ==
         "https:cd.iso?[hidden]@x, vm1.[hidden]");
-  for (const char* kept : {R"({"size": 1234567890123456,"load":[1.234567890123456e-05]})",
-                           "wwn-0x5000c500a1b2c3d4", "0123456789abcdef0123456789abcdef",
-                           "/srv/vm3-3daa99c86d2fec07-1.qcow2"}) {
+  for (const char* kept :
+       {R"({"size": 1234567890123456,"load":[1.234567890123456e-05]})", "wwn-0x5000c500a1b2c3d4",
+        "0123456789abcdef0123456789abcdef", "/srv/vm3-3daa99c86d2fec07-1.qcow2"}) {
     CHECK(ctl::hide_digests_in(kept) == kept);
   }
 }

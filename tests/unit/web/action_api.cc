@@ -111,7 +111,6 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
     return std::exchange(executed_, {});
   }
 
-  // Like the cluster, it opens the task of a migration only after its reply.
   ClientId submit(Principal principal, ControlRequest request, OnReply on_reply) override {
     if (const auto denial = authorize(state_, principal, request)) {
       on_reply({ReplyCode::rejected, {*denial}});
@@ -127,21 +126,14 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
       ++ignored;
       return {};
     }
-    if (const auto* vm = std::get_if<VmCommand>(&request);
-        vm && vm->kind == VmCommandKind::migrate) {
-      loop_->add_timer(Duration(10), [this, name = vm->name] {
-        state_.tasks.ended.push_back({.id = {{Epoch(5), LogIndex(102)}},
-                                      .kind = TaskKind::migration,
-                                      .subject = name,
-                                      .result = TaskResult{},
-                                      .ended = state_.time});
-      });
-    }
     const std::lock_guard lock(mutex_);
     executed_ += to_bytes(request);
     sender = principal;
     on_reply({.more = true});
-    on_reply({outcome, {}, std::holds_alternative<BackupCommand>(request) ? "5.101" : ""});
+    const auto* vm = std::get_if<VmCommand>(&request);
+    const bool has_task =
+        std::holds_alternative<BackupCommand>(request) || (vm != nullptr && vm->as_task);
+    on_reply({outcome, {}, has_task ? "5.101" : ""});
     return {};
   }
   void abandon(ClientId) override {}
@@ -182,7 +174,7 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
                       return StateCache::Source{state_, local, state_.time};
                     },
                     Duration(60'000)};
-  web::Site site_{"n1", [this](const Bindings& roles) { return cache_.responder(roles); }, true};
+  web::Site site_{"n1", [this](const Bindings& roles) { return cache_.reader(roles); }, true};
   web::ActionApi api_{
       {*loop_, directory, *this, *this, this, [this]() -> const ClusterState& { return state_; },
        [this] { return Instant{} + Duration(60'000 * minutes); }, http::random_secret}};
@@ -227,7 +219,7 @@ HttpForm to_http(ControlRequest& request) {
             using enum VmCommandKind;
             if (vm.group || (!vm.to.empty() && vm.kind != migrate)) return {};
             vm.wait = false;
-            vm.as_task = vm.kind != migrate;
+            vm.as_task = true;
             HttpForm form = form_for("/vms/" + vm.name, vm.kind,
                                      {{start, "start"},
                                       {stop, "stop"},
@@ -386,13 +378,16 @@ TEST_CASE("actions: the response names the new task, and an unknown result is no
     return Json::parse(console.post(path, bearer("operator")).body).at("task");
   };
   CHECK(task_of("/vms/own/backup") == "5.101");
-  CHECK(task_of("/vms/own/migrate") == "5.102");  // not the VM's earlier migration
+  CHECK(task_of("/vms/own/migrate") == "5.101");
+  CHECK(task_of("/vms/own/power-off") == "5.101");
   CHECK(task_of("/nodes/n1/undrain").is_null());
   const auto result_of = [&](const std::string& path) -> Json {
     return Json::parse(console.post(path, bearer("operator")).body).at("result");
   };
   CHECK(result_of("/nodes/n1/undrain") == "succeeded");
   CHECK(result_of("/vms/own/backup").is_null());
+  // The reply to a repeated drain has no task.
+  CHECK(task_of("/nodes/n1/drain").is_null() != result_of("/nodes/n1/drain").is_null());
   for (const auto& [code, status] : {std::pair{ReplyCode::rejected, 409},
                                      {ReplyCode::unavailable, 503},
                                      {ReplyCode::unknown, 504}}) {

@@ -7,7 +7,11 @@
 #include <set>
 
 #include "clusterd/notices/alarms.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/status.h"
+#include "clusterd/notices/tasks.h"
 #include "clusterd/web/view_actions.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
@@ -52,20 +56,43 @@ std::set<std::string> alarm_codes() {
   return codes;
 }
 
-Json alarm(const std::string& code, Json arguments, int group = 0,
-           const char* severity = "warning") {
-  return {{"code", code},          {"args", std::move(arguments)},
-          {"message", "text"},     {"fingerprint", nullptr},
-          {"group", group},        {"severity", severity},
-          {"down", Json::array()}, {"advice", nullptr}};
+// Returns the messages of each group in the variable `alarms`.
+std::vector<std::vector<std::string>> messages_in(const Json& alarms) {
+  std::vector<std::vector<std::string>> groups;
+  for (const Json& entry : alarms.at("expanded_alarms")) {
+    auto& messages = groups.emplace_back(1, text_at(entry, "message"));
+    for (const Json& related : entry.at("related")) messages.push_back(text_at(related, "message"));
+  }
+  return groups;
 }
+
+// Every command is possible for an operator. It has no reports.
+class PermissiveReader final : public ReportReader {
+ public:
+  ControlReply ask(const ControlRequest&) override { return {ReplyCode::usage, {}, "operator"}; }
+  std::vector<CommandForecast> forecast_commands(const std::vector<ControlRequest>& commands,
+                                                 Duration&) override {
+    return {commands.size(), CommandForecast{ask(GetStatus{})}};
+  }
+  std::optional<Notice> outdated() override { return std::nullopt; }
+  std::shared_ptr<const StatusReport> status() override { return std::make_shared<StatusReport>(); }
+  StatusReport nodes() override { return {}; }
+  Found<VmDetails> vm(const std::string&) override { return Notice(); }
+  Found<std::set<std::string>> select_vms(const std::string&) override { return Notice(); }
+  StorageReport storage() override { return {}; }
+  StorageReport pools() override { return {}; }
+  TaskListReport tasks() override { return {}; }
+  Found<SnapshotListReport> snapshots(const std::string&) override { return Notice(); }
+  FailoverList failovers() override { return {}; }
+  Found<HistoryLines> history(const GetHistory&) override { return Notice(); }
+  Found<ForecastReport> what_if(const WhatIf&) override { return Notice(); }
+};
 
 // Returns the advice for this command, as the page of the VM "here" would show it.
 Json linked(const std::string& command, bool with_actions = true) {
   Json view{{"advice", {{"runbook", "r"}, {"command", command}}}};
-  ActionChecks checks([](const ControlRequest&) {
-    return ControlReply{ReplyCode::usage, {}, "operator"};  // every command is possible
-  });
+  PermissiveReader reader;
+  ActionChecks checks(reader);
   link_advice(view, "/vms/here", with_actions ? &checks : nullptr);
   return view.at("advice");
 }
@@ -79,7 +106,7 @@ TEST_CASE("web advice: every alarm has advice, and its command uses only the ala
     INFO("clusterd/notices/alarms.cc needs an entry for " << code);
     const NoticeDefinition* notice = find_notice(code);
     REQUIRE(notice != nullptr);
-    Json arguments = Json::object();
+    std::map<std::string, std::string> arguments;
     for (const std::string& parameter : notice->parameters) arguments[parameter] = "x";
     CHECK_FALSE(advice_view(code, arguments).is_null());
     for (const AlarmType& advice : alarm_types()) {
@@ -120,46 +147,85 @@ TEST_CASE("web advice: every runbook is embedded, and links only to sections of 
 }
 
 TEST_CASE("web advice: a command contains no argument that a shell would interpret") {
-  const auto command = [](const Json& vm) {
+  const auto command = [](const std::string& vm) {
     return advice_view("alarm_vm_down", {{"vm", vm}}).at("command");
   };
   CHECK(command("web-1.a") == "clusterctl explain vm web-1.a");
-  for (const Json& vm : Json::array({"a; reboot", "$(id)", "--force", "{vm}", "", nullptr, 1})) {
+  for (const char* vm : {"a; reboot", "$(id)", "--force", "{vm}", ""}) {
     CHECK(command(vm) == "clusterctl explain vm VM");
   }
 }
 
 TEST_CASE("web advice: the alarms about a VM include lists, its tasks and its own cause") {
-  const Json other = alarm("alarm_vm_down", {{"vm", "b"}, {"node", "n1"}});
-  const Json own = alarm("alarm_vm_down", {{"vm", "a"}, {"node", "n2"}});
-  const Json cause = alarm("alarm_node_lost", {{"node", "n2"}});
-  const Json overdue = alarm("alarm_task_overdue", {{"subject", "a"}}, 1);
-  const Json list = alarm("alarm_vm_without_backup", {{"vms", Json::array({"c", "a"})}}, 2);
-  const Json status{
-      {"alarms", Json::array({alarm("alarm_node_lost", {{"node", "n1"}}), cause, other, own,
-                              alarm("alarm_task_overdue", {{"subject", "b"}}, 1), overdue, list})}};
-  Json own_list = list;
-  own_list["advice"] = advice_view("alarm_vm_without_backup", {{"vms", "a"}});
-  CHECK(alarms_about(status, "vm", "a") == Json::array({cause, own, overdue, own_list}));
-  CHECK(alarms_about(status, "node", "n2") == Json::array({cause, own}));
-  CHECK(alarms_about(status, "node", "a").empty());
+  const Notice why = notice::external_message("why");
+  const Notice cause = notice::alarm_node_dead("n2");
+  const Notice own = notice::alarm_vm_down("a", "n2", why);
+  const Notice overdue = notice::alarm_task_overdue("t2", "backup", "a", std::nullopt);
+  const Notice list = notice::alarm_vm_node_not_ready(std::vector<std::string>{"c", "a"},
+                                                      std::nullopt, "n3", "bridge", "missing", why);
+  StatusReport status;
+  status.alarms = {notice::alarm_node_dead("n1"),
+                   cause,
+                   notice::alarm_vm_down("b", "n1", why),
+                   own,
+                   notice::alarm_task_overdue("t1", "backup", "b", std::nullopt),
+                   overdue,
+                   list};
+  using Messages = std::vector<std::vector<std::string>>;
+  const AlarmsAbout vm(status, {AlarmSubject::Kind::vm, "a"});
+  const Json view = vm.view();
+  const Messages expected{{render(cause), render(own)}, {render(overdue)}, {render(list)}};
+  REQUIRE(messages_in(view) == expected);
+  CHECK(view.at("expanded_alarms").at(0).at("down").empty());
+  CHECK(view.at("expanded_alarms").at(2).at("advice").at("command") == "clusterctl explain vm a");
+  const std::vector<Notice> reasons{why, notice::external_message("other")};
+  CHECK(vm.unquoted(reasons) == notices_view({reasons[1]}));
+
+  const Messages of_node =
+      messages_in(AlarmsAbout(status, {AlarmSubject::Kind::node, "n2"}).view());
+  REQUIRE(of_node.size() == 1);
+  CHECK(of_node[0] == std::vector<std::string>{render(cause), render(own)});
+  CHECK(AlarmsAbout(status, {AlarmSubject::Kind::node, "a"}).view().is_null());
 }
 
 TEST_CASE("web advice: a warning is not red, unless it has a critical related alarm") {
-  const Json none = Json::object();
-  const Json entries =
-      alarms_view(Json::array({alarm("cause", none), alarm("effect", none, 0, "critical"),
-                               alarm("other", none, 1)}))
-          .at("expanded_alarms");
+  const std::vector<Notice> alarms{notice::alarm_node_offline("n1", std::nullopt),
+                                   notice::alarm_vm_down("a", "n1", std::nullopt),
+                                   notice::alarm_vm_shut_down("b")};
+  const Json entries = alarms_view(group_alarms(alarms)).at("expanded_alarms");
   REQUIRE(entries.size() == 2);
+  CHECK(entries[0].at("code") == "alarm_node_offline");
   CHECK(entries[0].at("tone") == "bad");
+  CHECK(entries[0].at("down") == Json::array({"a"}));
   CHECK(entries[1].at("tone") == "warn");
 }
 
+TEST_CASE("web advice: only a warning has the fingerprint that acknowledges it") {
+  const auto groups = group_alarms(
+      std::vector<Notice>{notice::alarm_node_dead("n1"), notice::alarm_vm_shut_down("b")});
+  REQUIRE(groups.size() == 2);
+  const Json entries = alarms_view(groups).at("expanded_alarms");
+  CHECK(entries[0].at("advice").at("acknowledge").is_null());
+  CHECK(warning_view(groups[0]).at("fingerprint").is_null());
+  CHECK(text_at(entries[1].at("advice"), "acknowledge") == groups[1].id);
+  CHECK(warning_view(groups[1]).at("fingerprint") == entries[1].at("advice").at("fingerprint"));
+}
+
+TEST_CASE("web advice: an acknowledgement whose warning has ended does not show its id") {
+  StatusReport status;
+  status.acknowledged.push_back({.record = {.problem = "vm_without_backup-3fa2c1"}});
+  const Json row = acknowledged_view(status).at("rows").at(0);
+  CHECK(row.at("problem") == "vm_without_backup-3fa2c1");
+  CHECK_THAT(text_at(row, "message"), !Catch::Contains("_") && !Catch::Contains("3fa2c1"));
+  const AlarmSubject subject{AlarmSubject::Kind::vm, "a"};
+  CHECK(acknowledged_view(status, &subject).is_null());
+}
+
 TEST_CASE("web advice: thousands of alarms are counted, but not all listed") {
-  Json::array_t alarms(10'000, alarm("alarm_vm_down", {{"vm", "a"}}));
-  for (int group = 1; group < 1000; ++group) alarms.push_back(alarm("x", Json::object(), group));
-  const Json view = alarms_view(alarms);
+  const Notice alarm = notice::alarm_vm_down("a", "n1", std::nullopt);
+  std::vector<AlarmGroup> groups(1000, AlarmGroup{"id", {alarm}, AlarmSeverity::critical});
+  groups[0].alarms.assign(10'000, alarm);
+  const Json view = alarms_view(groups);
   CHECK(view.at("expanded_alarms").size() == 3);
   CHECK(view.at("expanded_alarms").at(0).at("omitted_related") == 9979);
   CHECK(view.at("omitted_alarms") == 950);

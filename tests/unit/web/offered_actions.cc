@@ -3,9 +3,9 @@
 #include <set>
 #include <tuple>
 
-#include "clusterd/model/api/permission.h"
+#include "clusterd/notices/admin.h"
 #include "clusterd/runtime/command_check.h"
-#include "clusterd/runtime/read_requests.h"
+#include "clusterd/runtime/state_reader.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/page.h"
 #include "tests/support/catch.h"
@@ -32,12 +32,19 @@ struct Console {
     reader = Principal{"user ann", {RoleBinding{role, std::move(selector)}}};
   }
 
-  ControlReply ask(const ControlRequest& request) {
+  StateReader reports() {
     const ClusterState& state = cluster.state();
-    if (classify(request).needs == Role::reader) {
-      return serve_query(request, state, local, state.time, reserve);
+    return StateReader(state, local, state.time, reserve, reader ? reader->bindings : Bindings{});
+  }
+
+  std::vector<CommandForecast> forecast(VmCommandKind kind, const Verbs& vms,
+                                        Duration budget = std::chrono::hours(1)) {
+    std::vector<ControlRequest> commands;
+    for (const std::string& vm : vms) {
+      commands.emplace_back(VmCommand{.name = vm, .kind = kind, .wait = false, .as_task = true});
     }
-    return check_command(request, state, local, state.time, reader ? &*reader : nullptr, nullptr);
+    const ClusterState& state = cluster.state();
+    return forecast_commands(commands, state, local, state.time, nullptr, nullptr, budget);
   }
 
   std::string html(const std::string& path, web::Parameters query = {}) {
@@ -45,7 +52,8 @@ struct Console {
     request.path = path;
     request.query = std::move(query);
     if (reader) request.bindings = reader->bindings;
-    return page.get(request, [this](const ControlRequest& one) { return ask(one); }).body;
+    StateReader source = reports();
+    return page.get(request, source).body;
   }
 
   Verbs offered(const std::string& path) {
@@ -65,7 +73,11 @@ struct Console {
   web::Page page{"n1", true};
 };
 
-const Verbs kOfRunningVm{"console", "migrate", "restart", "stop"};
+const Verbs kOfRunningVm{"console", "migrate", "power-off", "restart", "stop"};
+
+bool is_accepted(const CommandForecast& forecast) {
+  return !forecast.reply.payload.empty();
+}
 
 }  // namespace
 
@@ -86,7 +98,7 @@ TEST_CASE_METHOD(Console, "offered actions: they follow the role and its labels"
 
 TEST_CASE_METHOD(Console, "offered actions: only an administrator may use an unmanaged VM") {
   cluster.command("own", DesiredState::unmanaged);
-  CHECK(ask(OpenConsole{"own"}).payload == "administrator");
+  CHECK(reports().ask(OpenConsole{"own"}).payload == "administrator");
   log_in(Role::operator_);
   CHECK(offered("/vms/own").empty());
   log_in(Role::administrator);
@@ -105,7 +117,7 @@ TEST_CASE_METHOD(Console, "offered actions: a VM that cannot move has no button 
   } else {
     cluster.declaration("own").policy.placement.emplace().allow = {"n1"};
   }
-  CHECK(offered("/vms/own") == Verbs{"console", "restart", "stop"});
+  CHECK(offered("/vms/own") == Verbs{"console", "power-off", "restart", "stop"});
   CHECK_THAT(html("/vms/own"), Catch::Contains(R"(data-refusal="migrate_no_target")"));
   CHECK_THAT(html("/confirm/vms/own/migrate"), Catch::Contains("data-impossible"));
   CHECK_THAT(html("/confirm/vms", {{"action", "migrate"}, {"vm", "own"}, {"vm", "other"}}),
@@ -137,6 +149,61 @@ TEST_CASE_METHOD(Console, "offered actions: a selection can be backed up only wi
   CHECK_THAT(html("/vms"), !Catch::Contains(R"(value="backup")"));
   cluster.state().config.repositories["vault"].location = "/srv/vault";
   CHECK_THAT(html("/vms"), Catch::Contains(R"(value="backup")"));
+}
+
+TEST_CASE_METHOD(Console, "offered actions: a guest that ignores its shutdown can be powered off") {
+  cluster.command("own", DesiredState::stopped);
+  CHECK(offered("/vms/own").contains("power-off"));
+  CHECK_THAT(html("/confirm/vms/own/power-off"),
+             Catch::Contains(R"(data-code="data_lost")") && !Catch::Contains("data-impossible"));
+}
+
+TEST_CASE_METHOD(Console, "offered actions: a screen needs VNC") {
+  const std::string type = GENERATE(as<std::string>{}, "vnc", "spice");
+  cluster.state().config.domain_xml[Digest{}] =
+      "<domain><devices><graphics type='" + type + "'/></devices><title>vnc</title></domain>";
+  CHECK(offered("/vms/own").contains("console") == (type == "vnc"));
+}
+
+TEST_CASE_METHOD(Console, "offered actions: a refusal names no option of clusterctl") {
+  cluster.node_state("n3").maintenance = true;
+  CHECK_THAT(html("/nodes/n2"), Catch::Contains(R"(data-refusal="drain_would_lose_quorum")") &&
+                                    !Catch::Contains("--force"));
+}
+
+TEST_CASE_METHOD(Console, "forecast of actions: the reserve counts the earlier starts") {
+  for (const char* name : {"a", "b", "c"}) {  // two nodes can run only two of them
+    cluster.vm(name, {.memory = gib(40)}).command(name, DesiredState::stopped);
+  }
+  CHECK(is_accepted(forecast(VmCommandKind::start, {"c"}).at(0)));
+  const auto all = forecast(VmCommandKind::start, {"a", "b", "c"});
+  CHECK(is_accepted(all.at(1)));
+  CHECK(web::rejection_of(all.at(2).reply) == notice::command_vm_admission);
+  CHECK(forecast(VmCommandKind::start, {"a", "b", "c"}, Duration(0)).at(2).skipped_admission);
+
+  cluster.command("a", DesiredState::running).run("a", "n1");
+  cluster.command("b", DesiredState::running).run("b", "n2");
+  CHECK_THAT(html("/confirm/vms", {{"action", "start"}, {"vm", "c"}}),
+             Catch::Contains(R"(data-code="skipped")"));
+}
+
+TEST_CASE_METHOD(Console, "forecast of actions: an earlier migration takes room, and frees none") {
+  cluster.vm("a", {.on = "n1", .memory = gib(40)}).vm("b", {.on = "n2", .memory = gib(40)});
+  CHECK(forecast(VmCommandKind::migrate, {"b"}).at(0).target == "n3");
+  const auto both = forecast(VmCommandKind::migrate, {"a", "b"});
+  CHECK(both.at(0).target == "n3");
+  CHECK(web::rejection_of(both.at(1).reply) == notice::migrate_no_target);
+}
+
+TEST_CASE_METHOD(Console, "forecast of actions: an affinity group gets one target") {
+  cluster.vm("twin", {.on = "n1"});
+  cluster.declaration("twin").policy.placement.emplace().affinity = {"own"};
+  const auto both = forecast(VmCommandKind::migrate, {"own", "twin"});
+  CHECK(is_accepted(both.at(1)));
+  CHECK(both.at(1).follows);
+  CHECK(both.at(1).target == both.at(0).target);
+  CHECK_THAT(html("/confirm/vms", {{"action", "migrate"}, {"vm", "own"}, {"vm", "twin"}}),
+             Catch::Contains(R"(/twin/migrate" data-to=")" + both.at(0).target));
 }
 
 }  // namespace offered_actions_test

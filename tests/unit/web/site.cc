@@ -10,7 +10,7 @@
 #include "clusterd/daemon/services/point_api.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
-#include "clusterd/runtime/read_requests.h"
+#include "clusterd/runtime/state_reader.h"
 #include "clusterd/web/actions.h"
 #include "clusterd/web/api.h"
 #include "tests/support/catch.h"
@@ -63,22 +63,23 @@ class SiteFixture {
   HttpResponse get(const std::string& path, web::Parameters query = {}) {
     return site.get({path, std::move(query), {}});
   }
-  ControlReply query_daemon(const ControlRequest& request) {
-    LocalView local;
+  std::unique_ptr<ReportReader> reader() {
     local.in_view = local.quorate = true;
     local.active = synced;
     local.load = std::make_shared<LoadSamples>(load);
-    return serve_query(request, cluster.state(), local, cluster.state().time, reserve);
+    return std::make_unique<StateReader>(cluster.state(), local, cluster.state().time, reserve);
   }
+  ControlReply query_daemon(const ControlRequest& request) { return reader()->ask(request); }
 
   ClusterBuilder cluster;
+  LocalView local;
   LoadSamples load;
   ReserveWatch reserve;
   std::size_t snapshots = 0;
   bool synced = true;
   web::Site site{"n2", [this](const Bindings&) {
                    ++snapshots;
-                   return [this](const ControlRequest& request) { return query_daemon(request); };
+                   return reader();
                  }};
 };
 
@@ -296,8 +297,7 @@ struct PointFixture {
   }
   void send(const std::string& path, web::Parameters query = {}) {
     api.get({"/api/v1/restore-points" + path, std::move(query), {}, bindings}, cluster.state(),
-            true,
-            [this](HttpResponse response) { responses.push_back(std::move(response)); });
+            true, [this](HttpResponse response) { responses.push_back(std::move(response)); });
   }
   // Returns the points as "REPOSITORY/ID ...", or the status and the code of the error.
   std::string get(const std::string& path, web::Parameters query = {}) {

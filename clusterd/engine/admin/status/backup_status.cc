@@ -429,6 +429,7 @@ BackupReport report_backups(const ClusterState& state, bool synced, ClusterTime 
   BackupReport report;
   if (state.config.repositories.empty() && state.backups.freezes.empty()) return report;
   const BackupReporter reporter(state, synced, now);
+  report.vms.reserve(state.config.vms.size());
   for (const auto& [name, vm] : state.config.vms) report.vms.push_back(reporter.vm(name, vm));
   for (const auto& [name, repository] : state.config.repositories) {
     report.repositories.push_back(reporter.repository(name, repository));

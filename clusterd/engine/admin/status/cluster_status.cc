@@ -33,28 +33,27 @@
 namespace clusterd {
 namespace {
 
-void report_nodes(const ClusterState& state, ClusterTime now, StatusReport& report) {
-  const Capacity capacity(state);
-  for (const auto& [id, node] : state.nodes) {
-    if (!is_removed_node(state, id)) report.nodes.push_back(report_node(state, id, capacity, now));
+// Returns the VMs that are `wanted`, sorted by name. Adds those whose start is overdue to
+// `overdue`.
+std::vector<VmReport> report_vms_with(const ClusterState& state, const LocalView& local,
+                                      ClusterTime now, const VmPredicate& wanted,
+                                      VmOutlook& outlook, std::set<std::string>& overdue) {
+  std::vector<std::pair<const VmId*, const VmState*>> chosen;
+  for (const auto& [id, vm] : state.vms) {
+    if (!wanted || wanted(vm)) chosen.emplace_back(&id, &vm);
   }
-  for (const CpuPool& pool : cpu_pools(state)) {
-    for (NodeReport& node : report.nodes) {
-      if (std::ranges::count(pool.nodes, node.id) != 0) node.cpu_pool = pool.name;
-    }
-  }
-}
-
-// Adds the VMs, sorted by name. Returns the names of those whose start is overdue.
-std::set<std::string> report_vms(const ClusterState& state, const LocalView& local, ClusterTime now,
-                                 StatusReport& report) {
-  VmOutlook outlook(state, now);
+  if (chosen.empty()) return {};
+  std::ranges::stable_sort(chosen, {},
+                           [](const auto& one) -> const std::string& { return one.second->name; });
   const Downtime downtime(state, local.detection);
   const ReadyNodes ready_nodes(state, now);
   const auto recoveries = report_recoveries(state, local.detection);
-  std::set<std::string> overdue;
-  for (const auto& [id, vm] : state.vms) {
-    VmReport& added = report.vms.emplace_back(report_vm(state, local, id, outlook, now));
+  std::vector<VmReport> reports;
+  reports.reserve(chosen.size());
+  for (const auto& one : chosen) {
+    const VmId& id = *one.first;
+    const VmState& vm = *one.second;
+    VmReport& added = reports.emplace_back(report_vm(state, local, id, outlook, now));
     if (const auto policy = resolved(state, vm)) added.rto = policy->rto;
     added.downtime = downtime.predicted(vm, id);
     added.readiness = ready_nodes.summary(vm);
@@ -65,10 +64,7 @@ std::set<std::string> report_vms(const ClusterState& state, const LocalView& loc
       overdue.insert(vm.name);
     }
   }
-  std::sort(report.vms.begin(), report.vms.end(),
-            [](const VmReport& a, const VmReport& b) { return a.name < b.name; });
-  report.scheduling.violations = report_violations(state, outlook.plan);
-  return overdue;
+  return reports;
 }
 
 // Precondition: the node has an open power operation.
@@ -152,6 +148,36 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
 
 }  // namespace
 
+std::vector<NodeReport> report_nodes(const ClusterState& state, ClusterTime now) {
+  const Capacity capacity(state);
+  std::vector<NodeReport> nodes;
+  for (const auto& [id, node] : state.nodes) {
+    if (!is_removed_node(state, id)) nodes.push_back(report_node(state, id, capacity, now));
+  }
+  for (const CpuPool& pool : cpu_pools(state)) {
+    for (NodeReport& node : nodes) {
+      if (std::ranges::count(pool.nodes, node.id) != 0) node.cpu_pool = pool.name;
+    }
+  }
+  return nodes;
+}
+
+std::vector<VmReport> report_vms(const ClusterState& state, const LocalView& local, ClusterTime now,
+                                 const VmPredicate& wanted) {
+  VmOutlook outlook(state, now);
+  std::set<std::string> overdue;
+  return report_vms_with(state, local, now, wanted, outlook, overdue);
+}
+
+std::vector<UndeclaredReport> report_undeclared(const ClusterState& state) {
+  std::vector<UndeclaredReport> reports;
+  for (Undeclared& found : undeclared_domains(state)) {
+    reports.push_back({std::move(found.domain.name), found.vm.str(), node_name(state, found.node),
+                       found.domain.size, std::move(found.domain.os)});
+  }
+  return reports;
+}
+
 StatusReport report_status(const ClusterState& state, const LocalView& local, ClusterTime now) {
   constexpr std::size_t kEndedTasks = 5;
   StatusReport report;
@@ -174,8 +200,11 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   for (const auto& [id, member] : state.view.members()) {
     report.members.push_back(node_name(state, id));
   }
-  report_nodes(state, now, report);
-  const std::set<std::string> overdue = report_vms(state, local, now, report);
+  report.nodes = report_nodes(state, now);
+  VmOutlook outlook(state, now);
+  std::set<std::string> overdue;
+  report.vms = report_vms_with(state, local, now, {}, outlook, overdue);
+  report.scheduling.violations = report_violations(state, outlook.plan);
   report_operations(state, report);
   for (const auto& [name, mirror] : state.config.mirrors) {
     report.mirrors.push_back(report_mirror(state, local, name));
@@ -189,11 +218,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report_task_alarms(report.tasks, report.alarms);
   report_drills(state, now, report);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());
-  for (Undeclared& found : undeclared_domains(state)) {
-    report.undeclared.push_back({std::move(found.domain.name), found.vm.str(),
-                                 node_name(state, found.node), found.domain.size,
-                                 std::move(found.domain.os)});
-  }
+  report.undeclared = report_undeclared(state);
   return report;
 }
 

@@ -1,6 +1,7 @@
 #include "clusterd/engine/admin/status/current_status.h"
 
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "clusterd/engine/admin/status/alarms.h"
@@ -12,7 +13,9 @@
 #include "clusterd/engine/placement/balance/measured_load.h"
 #include "clusterd/engine/placement/protection/coverage.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
+#include "clusterd/engine/vm/mirrors/mirror_status.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/notices/requests.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -33,6 +36,38 @@ void mark_if_stale(const LocalView& local, NodeReport& node) {
   if (local.active || may_run_vms_twice || (alive && local.group.contains(node.id))) return;
   node.reason = last_known_reason(local, name_of(node.state));
   node.state = NodeStatus::unknown;
+}
+
+void make_current(const ClusterState& state, const LocalView& local, NodeReport& node) {
+  mark_if_stale(local, node);
+  if (!local.active) node.restart_blocked_by = notice::request_node_unavailable();
+  if (local.ring_stalled) node.restart_blocked_by = notice::ring_not_delivering();
+  if (is_unconfirmed(state, local, node.name)) {
+    node.reason = notice::stale_node_unconfirmed(name_of(node.state), node.name);
+    node.state = NodeStatus::unknown;
+  }
+}
+
+// A predicted downtime would promise a recovery, so a VM that would not be recovered has none.
+void make_current(const ClusterState& state, const LocalView& local, ClusterTime now,
+                  const std::vector<MirrorReport>& mirrors, std::vector<VmReport>& vms) {
+  const FailureModel model(state, now, local.quorate);
+  std::map<std::string, bool> unrecovered;  // by node
+  std::set<std::string> unmirrored;
+  for (const MirrorReport& mirror : mirrors) {
+    if (!has_two_copies(protection_of(mirror))) unmirrored.insert(mirror.vm);
+  }
+  for (VmReport& vm : vms) {
+    if (vm.downtime) {
+      const auto [known, is_new] = unrecovered.try_emplace(vm.node);
+      if (const auto id = is_new ? node_by_name(state, vm.node) : std::nullopt) {
+        known->second = model.blocker({*id}).has_value();
+      }
+      if (known->second || unmirrored.contains(vm.name)) vm.downtime.reset();
+    }
+    if (!local.active) withhold_conclusions(vm);
+    mark_if_stale(state, local, vm);
+  }
 }
 
 void add_coverage(const ClusterState& state, const Reserve* capacity, bool quorate,
@@ -87,29 +122,37 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
   } else if (local.active && capacity != nullptr) {
     report.reserve = report_reserve(state, *capacity, now, local.quorate);
   }
-  const FailureModel model(state, now, local.quorate);
-  std::set<std::string> unrecovered;  // a predicted downtime would promise a recovery
   for (NodeReport& node : report.nodes) {
-    if (node.vms > 0 && model.blocker({node.id})) unrecovered.insert(node.name);
-    mark_if_stale(local, node);
-    if (local.ring_stalled) node.restart_blocked_by = notice::ring_not_delivering();
+    make_current(state, local, node);
     if (is_unconfirmed(state, local, node.name)) {
-      node.reason = notice::stale_node_unconfirmed(name_of(node.state), node.name);
-      node.state = NodeStatus::unknown;
       report.alarms.insert(report.alarms.begin(), notice::alarm_ring_unconfirmed(node.name));
     }
   }
-  std::set<std::string> unmirrored;
-  for (const MirrorReport& mirror : report.mirrors) {
-    if (!has_two_copies(protection_of(mirror))) unmirrored.insert(mirror.vm);
-  }
-  for (VmReport& vm : report.vms) {
-    if (unrecovered.contains(vm.node) || unmirrored.contains(vm.name)) vm.downtime.reset();
-    mark_if_stale(state, local, vm);
-  }
+  make_current(state, local, now, report.mirrors, report.vms);
   if (local.active) report_current_alarms(state, report);
   report_pending_checks(state, report);
   return report;
+}
+
+std::vector<NodeReport> report_current_nodes(const ClusterState& state, const LocalView& local,
+                                             ClusterTime now) {
+  std::vector<NodeReport> nodes = report_nodes(state, local.active ? now : state.time);
+  for (NodeReport& node : nodes) make_current(state, local, node);
+  return nodes;
+}
+
+std::vector<VmReport> report_current_vms(const ClusterState& state, const LocalView& local,
+                                         ClusterTime now, const VmPredicate& wanted) {
+  std::vector<VmReport> vms = report_vms(state, local, local.active ? now : state.time, wanted);
+  std::vector<MirrorReport> mirrors;
+  for (const auto& [name, mirror] : state.mirrors) {
+    const auto vm = mirror.vm ? state.vms.find(*mirror.vm) : state.vms.end();
+    if (vm != state.vms.end() && wanted(vm->second) && state.config.mirrors.contains(name)) {
+      mirrors.push_back(report_mirror(state, local, name));
+    }
+  }
+  make_current(state, local, now, mirrors, vms);
+  return vms;
 }
 
 }  // namespace clusterd

@@ -14,6 +14,13 @@ namespace clusterd {
 [[nodiscard]] StatusReport report_current_status(const ClusterState& state, const LocalView& local,
                                                  ClusterTime now, const Reserve* capacity);
 
+// These return the same nodes and VMs as report_current_status(), without the cost of the rest.
+[[nodiscard]] std::vector<NodeReport> report_current_nodes(const ClusterState& state,
+                                                           const LocalView& local, ClusterTime now);
+[[nodiscard]] std::vector<VmReport> report_current_vms(const ClusterState& state,
+                                                       const LocalView& local, ClusterTime now,
+                                                       const VmPredicate& wanted);
+
 // Turns `vm` into `unknown` if the replica may be outdated, or its node is unconfirmed. The last
 // known state moves into the reason. A `duplicate` (active twice) is kept: it must never be hidden.
 void mark_if_stale(const ClusterState& state, const LocalView& local, VmReport& vm);

@@ -5,7 +5,6 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/notices/outdated.h"
 #include "clusterd/notices/replica.h"
-#include "clusterd/notices/requests.h"
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/satellites.h"
 #include "clusterd/notices/status.h"
@@ -24,12 +23,6 @@ Notice outdated_cause(const LocalView& local) {
 bool warns_of_two_copies(const Notice& alarm) {
   return alarm == notice::alarm_vm_duplicate || alarm == notice::alarm_node_fenced_but_alive ||
          alarm == notice::alarm_node_replaced;
-}
-
-void withhold_vm(VmReport& vm) {
-  vm.readiness.reset();
-  vm.recovery.reset();
-  vm.start_blocked.reset();
 }
 
 void withhold_series(BackupSeriesReport& series) {
@@ -90,16 +83,18 @@ Notice last_known_reason(const LocalView& local, std::string_view last) {
   return local.quorate ? notice::stale_not_synced(last) : notice::stale_no_quorum(last);
 }
 
+void withhold_conclusions(VmReport& vm) {
+  vm.readiness.reset();
+  vm.recovery.reset();
+  vm.start_blocked.reset();
+}
+
 void withhold_conclusions(const LocalView& local, StatusReport& report) {
   std::erase_if(report.alarms, [&](const Notice& alarm) {
     return !warns_of_two_copies(alarm) && std::ranges::count(local.alarms, alarm) == 0;
   });
   report.reserve.reset();
   report.scheduling.violations.clear();
-  for (NodeReport& node : report.nodes) {
-    node.restart_blocked_by = notice::request_node_unavailable();
-  }
-  for (VmReport& vm : report.vms) withhold_vm(vm);
   withhold_backups(report.backups);
   for (PeerSiteReport& site : report.disaster_recovery.sites) {
     site = {.name = site.name, .certificate_expires = site.certificate_expires};
@@ -108,7 +103,7 @@ void withhold_conclusions(const LocalView& local, StatusReport& report) {
 }
 
 void withhold_conclusions(const LocalView& local, ExplainReport& report) {
-  withhold_vm(report.vm);
+  withhold_conclusions(report.vm);
   report.nodes.clear();
   report.reasons = {notice::explain_not_synced(local.waiting)};
   if (report.vm.reason) report.reasons.push_back(*report.vm.reason);

@@ -37,6 +37,8 @@ namespace clusterd {
 // Removes the conclusions about the cluster, its backups and its sites from the report of an
 // outdated node. The alarms about this daemon remain, and those about VMs that may run twice.
 void withhold_conclusions(const LocalView& local, StatusReport& report);
+// Removes what the report of one VM concludes.
+void withhold_conclusions(VmReport& vm);
 // Removes where the VM could run, and all reasons except those that name the report as outdated.
 void withhold_conclusions(const LocalView& local, ExplainReport& report);
 

@@ -4,13 +4,12 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/api/free_space.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/repositories.h"
 
 namespace clusterd {
 namespace {
-
-constexpr std::uint64_t kMinFreePercent = 10;  // a prune needs space to repack data
 
 void report_repository_nodes(const ClusterState& state, const RepositoryState& record,
                              RepositoryReport& report) {
@@ -31,7 +30,7 @@ void report_repository_nodes(const ClusterState& state, const RepositoryState& r
       report.alarms.push_back(notice::alarm_repository_unusable(
           report.name, node.name, yaml_value(*check.error), check.detail));
     }
-    if (!space && check.free_bytes < check.total_bytes / 100 * kMinFreePercent) {
+    if (!space && is_space_low(check.free_bytes, check.total_bytes)) {
       space = notice::alarm_repository_space_low(report.name, node.name, Bytes{check.free_bytes},
                                                  Bytes{check.total_bytes});
     }

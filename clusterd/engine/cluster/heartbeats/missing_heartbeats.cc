@@ -106,7 +106,6 @@ bool has_most_rbd_pools(const ClusterState& state) {
 
 std::vector<std::string_view> vms_without_heartbeat(const ClusterState& state) {
   if (state.feature_level < 4 || !needs_heartbeats(state.config)) return {};
-  const HeartbeatGaps gaps(state.config, known_block_pools(state));
   const bool has_most_pools = has_most_rbd_pools(state);
   const bool has_most_file_systems = state.config.cluster.automatic_heartbeats &&
                                      state.shared_file_systems.size() == kMaxSharedFileSystems;
@@ -114,6 +113,11 @@ std::vector<std::string_view> vms_without_heartbeat(const ClusterState& state) {
   for (const auto& [name, pool] : state.config.storage) {
     if (lacks_heartbeat_volume(state, name)) unwatched_groups.push_back(name);
   }
+  if (!has_most_pools && !has_most_file_systems && unwatched_groups.empty() &&
+      state.vms.in(VmSet::redefined).empty() && !may_have_heartbeat_gaps(state.config)) {
+    return {};
+  }
+  const HeartbeatGaps gaps(state.config, known_block_pools(state));
   std::vector<std::string_view> names;
   for (const auto& [id, vm] : state.vms) {
     const VmDeclaration* declaration = vm_declaration(state, vm);

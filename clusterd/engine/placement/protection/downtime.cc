@@ -131,34 +131,31 @@ Downtime::Downtime(const ClusterState& state, Duration detection)
   for (const auto& [id, record] : state.failovers) {
     agreement_ = std::max(agreement_, record.view_installed - record.ring);
   }
-  queue_starts();
 }
 
 // The planner starts VMs in order of priority, in batches of parallel_starts_per_node.
-void Downtime::queue_starts() {
+std::int64_t Downtime::batches_before(const VmId& id, NodeId lost) const {
   const auto& limit = state_.config.cluster.parallel_starts_per_node;
-  if (!limit) return;
-  std::map<NodeId, std::vector<VmId>> by_node;
-  for (const auto& [id, vm] : state_.vms) {
-    const auto host = active_on(vm);
-    if (host && should_run(vm)) by_node[host->node].push_back(id);
-  }
-  for (const auto& [host, vms] : by_node) {
-    const std::size_t at_once = *limit * recovery_targets(state_, host);
-    if (vms.size() <= at_once) continue;
-    std::vector<std::pair<std::int64_t, VmId>> order;
-    for (const VmId& id : vms) {
-      const auto* declared = vm_declaration(state_, state_.vms.at(id));
-      const auto* priority = declared == nullptr
-                                 ? nullptr
-                                 : effective_value(state_.config, *declared, &VmPolicy::priority);
-      order.emplace_back(-std::int64_t{priority == nullptr ? kDefaultPriority : *priority}, id);
+  if (!limit) return 0;
+  const auto [queue, is_new] = queues_.try_emplace(lost);
+  auto& [at_once, order] = queue->second;
+  const auto place_of = [&](const VmId& vm_id, const VmState& vm) {
+    const auto* declared = vm_declaration(state_, vm);
+    const auto* priority = declared == nullptr
+                               ? nullptr
+                               : effective_value(state_.config, *declared, &VmPolicy::priority);
+    return std::pair(-std::int64_t{priority == nullptr ? kDefaultPriority : *priority}, vm_id);
+  };
+  if (is_new) {
+    at_once = static_cast<std::int64_t>(*limit * recovery_targets(state_, lost));
+    for (const auto& [other, vm] : state_.vms.on(lost)) {
+      const auto host = active_on(vm);
+      if (host && host->node == lost && should_run(vm)) order.push_back(place_of(other, vm));
     }
     std::sort(order.begin(), order.end());
-    for (std::size_t i = at_once; i < order.size(); ++i) {
-      rounds_[order[i].second] = static_cast<std::int64_t>(i / at_once);
-    }
   }
+  const auto own = std::lower_bound(order.begin(), order.end(), place_of(id, state_.vms.at(id)));
+  return (own - order.begin()) / at_once;
 }
 
 Duration Downtime::start(const VmId& id) const {
@@ -170,8 +167,7 @@ Duration Downtime::start(const VmId& id) const {
 // the wait for start_after dependencies that ran on the same node.
 Duration Downtime::until_started(const VmId& id, NodeId lost, int depth) const {
   const VmState& vm = state_.vms.at(id);
-  const auto rounds = rounds_.find(id);
-  Duration wait = rounds == rounds_.end() ? Duration(0) : rounds->second * longest_start_;
+  Duration wait = batches_before(id, lost) * longest_start_;
   const auto* own = depth < kLongestChain ? vm_declaration(state_, vm) : nullptr;
   const auto* first =
       own == nullptr ? nullptr : effective_value(state_.config, *own, &VmPolicy::start_after);

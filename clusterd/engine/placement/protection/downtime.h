@@ -9,6 +9,7 @@
 #include <map>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/state.h"
@@ -29,7 +30,8 @@ class Downtime {
 
  private:
   [[nodiscard]] std::optional<Duration> fence(NodeId node) const;
-  void queue_starts();
+  // Precondition: the VM is active on `lost`, and should run.
+  [[nodiscard]] std::int64_t batches_before(const VmId& id, NodeId lost) const;
   [[nodiscard]] Duration start(const VmId& id) const;
   [[nodiscard]] Duration until_started(const VmId& id, NodeId lost, int depth) const;
   [[nodiscard]] Duration until_up(const VmId& id, NodeId lost, int depth) const;
@@ -39,10 +41,14 @@ class Downtime {
   Duration agreement_;
   // The longest observed start of each VM. Starts during a failover take precedence over others.
   std::map<VmId, Duration> starts_;
-  std::map<VmId, Duration> boots_;       // the longest time until the guest agent responded
-  std::map<VmId, std::int64_t> rounds_;  // the batches of starts that precede this VM, if any
-  std::map<NodeId, Duration> fences_;    // the longest observed fence of each node
-  Duration longest_start_{0};            // among all VMs; 0 if no start was observed
+  std::map<VmId, Duration> boots_;     // the longest time until the guest agent responded
+  std::map<NodeId, Duration> fences_;  // the longest observed fence of each node
+  Duration longest_start_{0};          // among all VMs; 0 if no start was observed
+  struct StartQueue {
+    std::int64_t at_once = 1;
+    std::vector<std::pair<std::int64_t, VmId>> order;  // with the negated priority
+  };
+  mutable std::map<NodeId, StartQueue> queues_;  // of the nodes whose VMs were asked for
   // Caches until_up() by VM and depth, because many start_after chains can lead to one VM.
   mutable std::map<std::pair<VmId, int>, Duration> up_;
 };

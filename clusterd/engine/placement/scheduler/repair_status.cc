@@ -43,17 +43,8 @@ void project_migration(ClusterState& copy, const VmId& id, NodeBoot to) {
   vm.operation.reset();
 }
 
-// Returns the VM and the target of the migration that makes room now, or that does so next.
-std::optional<std::pair<VmId, NodeBoot>> next_room_migration(const ClusterState& state,
-                                                             ClusterTime now) {
-  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
-    const auto& open = vm.operation;
-    if (!open || !open->migration || open->cause != Cause::make_room) continue;
-    if (active_on(vm) && in_view(state, open->migration->target)) {
-      return std::pair(id, open->migration->target);
-    }
-  }
-  const VmPlan plan = plan_vms(state, now, Detail::omit);
+std::optional<std::pair<VmId, NodeBoot>> room_migration_in(const ClusterState& state,
+                                                           const VmPlan& plan) {
   for (const Body& intent : plan.intents) {
     const auto* move = std::get_if<MigrateVm>(&intent);
     if (move != nullptr && move->room_for && state.vms.at(*move->room_for).holders.empty()) {
@@ -61,6 +52,21 @@ std::optional<std::pair<VmId, NodeBoot>> next_room_migration(const ClusterState&
     }
   }
   return std::nullopt;
+}
+
+// Returns the VM and the target of the migration that makes room now, or that does so next.
+std::optional<std::pair<VmId, NodeBoot>> next_room_migration(const ClusterState& state,
+                                                             ClusterTime now, const VmPlan* known) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
+    const auto& open = vm.operation;
+    if (!open || !open->migration || open->cause != Cause::make_room) continue;
+    if (active_on(vm) && in_view(state, open->migration->target)) {
+      return std::pair(id, open->migration->target);
+    }
+  }
+  // The full plan also places delayed starts, so it can only rule a migration out.
+  if (known != nullptr && !room_migration_in(state, *known)) return std::nullopt;
+  return room_migration_in(state, plan_vms(state, now, Detail::omit));
 }
 
 class RepairAssessor {
@@ -190,10 +196,11 @@ std::optional<ClusterState> after_repairs(const ClusterState& state, ClusterTime
   return copy;
 }
 
-std::optional<ClusterState> after_making_room(const ClusterState& state, ClusterTime now) {
+std::optional<ClusterState> after_making_room(const ClusterState& state, ClusterTime now,
+                                              const VmPlan* plan) {
   std::optional<ClusterState> copy;
   for (int round = 0; round < kMaxProjectedRounds; ++round) {
-    const auto next = next_room_migration(copy ? *copy : state, now);
+    const auto next = next_room_migration(copy ? *copy : state, now, copy ? nullptr : plan);
     if (!next) break;
     if (!copy) copy = state;
     project_migration(*copy, next->first, next->second);

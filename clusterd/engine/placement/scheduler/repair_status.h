@@ -19,8 +19,10 @@ namespace clusterd {
 [[nodiscard]] std::optional<ClusterState> after_repairs(const ClusterState& state, ClusterTime now);
 
 // Returns the state after the migrations that make room for waiting starts, or nullopt if there are
-// none. A migration that is already making room counts as complete.
+// none. A migration that is already making room counts as complete. `plan` is the result of
+// plan_vms() for `state`, or null if the caller does not have it.
 [[nodiscard]] std::optional<ClusterState> after_making_room(const ClusterState& state,
-                                                            ClusterTime now);
+                                                            ClusterTime now,
+                                                            const VmPlan* plan = nullptr);
 
 }  // namespace clusterd

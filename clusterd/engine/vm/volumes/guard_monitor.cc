@@ -18,8 +18,7 @@ constexpr Duration kGuardInterval{30000};
 // A disk that was attached to a running VM belongs to the guest too.
 std::set<std::string> all_guest_devices(const ClusterState& state) {
   std::set<std::string> devices = declared_guest_devices(state.config);
-  for (const auto& [id, vm] : state.vms) {
-    if (!vm.definition.effective) continue;
+  for (const auto& [id, vm] : state.vms.in(VmSet::redefined)) {
     devices.merge(guest_devices_of(state.config, vm.definition.effective->devices));
   }
   return devices;

@@ -176,6 +176,44 @@ TEST_CASE("http server: a response has security headers and supports ETag and HE
   CHECK(head.body.empty());
 }
 
+TEST_CASE("http server: slow requests delay no quick one, take turns, and share responses") {
+  std::atomic<bool> open = false;
+  std::atomic<int> queued = 0;
+  std::vector<std::string> built;
+  Served served([&](HttpServerOptions& options) {
+    options.slow.kind_of = [&](const HttpRequest& request) {
+      ++queued;
+      return request.path == "/quick" ? "" : request.path.substr(1, 1);
+    };
+    options.slow.get = [&](const HttpRequest& request) {
+      built.push_back(request.path);
+      ++queued;
+      open.wait(false);
+      if (request.path == "/c") throw std::runtime_error("a bug");
+      return HttpResponse{200, "text/plain", request.path};
+    };
+  });
+  const std::vector<std::string> paths{"/a1", "/a2", "/a3", "/a2", "/b", "/c"};
+  std::list<HttpClient> clients;
+  for (const std::string& path : paths) {
+    REQUIRE(
+        clients.emplace_back(served.port())
+            .write("GET " + path + " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"));
+    while (queued <= std::ssize(clients)) std::this_thread::yield();
+  }
+  CHECK(http_get(served.port(), "/quick").body == "/quick");
+  open = true;
+  open.notify_all();
+  auto client = clients.begin();
+  for (const std::string& path : paths) {
+    const HttpReply reply = parse_reply((client++)->read());
+    CHECK(reply.status == (path == "/c" ? 500 : 200));
+    CHECK((path == "/c" || reply.body == path));
+  }
+  served.server.reset();
+  CHECK(built == std::vector<std::string>{"/a1", "/b", "/c", "/a2", "/a3"});
+}
+
 TEST_CASE("http server: other methods, foreign Host headers and cross-site fetches are rejected") {
   Served served([](HttpServerOptions& options) { options.names = {"n1"}; });
   const auto status = [&](const std::string& headers, const std::string& method = "GET") {

@@ -1,4 +1,4 @@
-#include "clusterd/runtime/query_digests.h"
+#include "clusterd/model/config/query_digests.h"
 
 #include <algorithm>
 #include <cstddef>
