@@ -73,7 +73,7 @@ bool is_daemon_unreachable(const ControlReply& reply) {
 
 std::variant<VmExport, ControlReply> fetch_vm_export(const Options& options,
                                                      const std::string& name) {
-  const ControlReply reply = send_request(options, ExportDomain{name});
+  ControlReply reply = send_request(options, ExportDomain{name});
   if (reply.code != ReplyCode::done) return reply;
   if (auto exported = from_bytes<VmExport>(reply.payload)) return std::move(*exported);
   return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
@@ -97,6 +97,7 @@ std::variant<Configuration, ControlReply> fetch_configuration_of(
 std::variant<StatusReport, ControlReply> query_vms(const Options& options,
                                                    const NameSelection& selection) {
   std::vector<GetVms> queries;
+  queries.reserve(selection.names.size() + 1);
   for (const std::string& name : selection.names) queries.push_back({name, ""});
   if (!selection.selector.empty()) queries.push_back({"", selection.selector});
   const auto is_valid = [](const std::string& name) { return is_name(name); };
@@ -108,7 +109,7 @@ std::variant<StatusReport, ControlReply> query_vms(const Options& options,
   StatusReport status;
   status.synced = true;
   for (const GetVms& query : queries) {
-    const ControlReply reply = send_request(options, query);
+    ControlReply reply = send_request(options, query);
     if (is_daemon_unreachable(reply)) return reply;
     if (reply.code != ReplyCode::done) return query_selected(options, Selectable::vms, selection);
     add_inventory(reply.payload, status);

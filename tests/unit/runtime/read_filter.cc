@@ -26,6 +26,7 @@
 #include "clusterd/notices/vm.h"
 #include "clusterd/runtime/limited_reports.h"
 #include "clusterd/runtime/read_requests.h"
+#include "clusterd/runtime/state_reader.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
@@ -123,6 +124,17 @@ TEST_CASE_METHOD(Teams, "limited reads: another team's VM or task is like a miss
   CHECK(ask(GetTasks{state.tasks.ended.front().id}, shop).code == ReplyCode::done);
   CHECK(ask(GetTasks{state.tasks.ended.back().id}, shop).code == ReplyCode::rejected);
   CHECK(ask(ExportConfiguration{}, shop).notices.at(0) == notice::access_denied);
+}
+
+TEST_CASE_METHOD(Teams, "limited reads: the description of an own VM names no other") {
+  cluster.declaration("shop-db").policy.description = "replica of bank-db";
+  const ControlReply reply = ask(ExplainVm{"shop-db"}, shop);
+  CHECK(has(reply, "replica of"));
+  CHECK_FALSE(has(reply, "bank"));
+
+  const LocalView local{.in_view = true, .quorate = true, .active = true};
+  StateReader reader(state, local, state.time, reserve, shop);
+  CHECK(std::get<VmDetails>(reader.vm("shop-db")).declared->description == "replica of [hidden]");
 }
 
 TEST_CASE_METHOD(Teams, "limited reads: the roles of several groups add up") {
