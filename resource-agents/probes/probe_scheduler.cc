@@ -299,7 +299,6 @@ Result<AddressOwner> ProbeScheduler::owner_of(Watch& watch, const IpAddress& add
 // No later address replaces one that is not the guest's own. The application may not listen there,
 // and its VM would be restarted.
 void ProbeScheduler::choose_address(Watch& watch, const std::vector<std::string>& reported) {
-  using Reason = RejectedAddress::Reason;
   const auto reject = [&](RejectedAddress rejected) {
     watch.address.clear();
     watch.rejected = std::move(rejected);
@@ -308,12 +307,14 @@ void ProbeScheduler::choose_address(Watch& watch, const std::vector<std::string>
   const auto* address = std::get_if<IpAddress>(&choice);
   if (address == nullptr) return reject(std::get<RejectedAddress>(choice));
   const Result<AddressOwner> owner = owner_of(watch, *address);
-  if (!owner) return reject({Reason::unverifiable, address->str(), owner.error().message});
+  if (!owner) {
+    return reject({RejectedAddress::Reason::unverifiable, address->str(), owner.error().message});
+  }
   switch (owner.value()) {
     case AddressOwner::other_machine:
-      return reject({Reason::other_machine, address->str(), ""});
+      return reject({RejectedAddress::Reason::other_machine, address->str(), ""});
     case AddressOwner::other_network:
-      return reject({Reason::other_network, address->str(), ""});
+      return reject({RejectedAddress::Reason::other_network, address->str(), ""});
     case AddressOwner::guest:
     case AddressOwner::unresolved:
       break;

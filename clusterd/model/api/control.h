@@ -158,8 +158,7 @@ struct ExportConfiguration {
   CLUSTERD_FIELDS();
 };
 
-// Returns the encoding of an ExportedDomain (model/vm/definition.h). It is restricted like the
-// above.
+// Returns the encoding of a VmExport (model/api/vm_export.h). It is restricted like the above.
 struct ExportDomain {
   std::string name;
   CLUSTERD_FIELDS(s.name);

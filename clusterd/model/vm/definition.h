@@ -127,7 +127,7 @@ struct ReportDevices {
   CLUSTERD_FIELDS(s.vm, s.generation, s.changes, s.late, s.unexplained);
 };
 
-// The payload of the reply to ExportDomain.
+// The part of the reply to ExportDomain that describes the domain.
 struct ExportedDomain {
   std::string declared;
   DeviceChanges changes;

@@ -142,7 +142,7 @@ class Session {
   Connection connection_;
   std::string capabilities_xml_;  // empty: not read yet
   std::optional<HostFacts> capabilities_;
-  Digest software_;  // when the capabilities were last cleared
+  Digest software_;  // when the capabilities were read
 };
 
 // Returns a value that changes when a package with QEMU or one of its modules is installed,
