@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 # ctest: full timeout=2700
 """Two sites are upgraded node by node, while their guests write, replicate and are backed up.
+The new version then restores the points that the old one has stored.
 
 The lab starts with the programs of --bin. CLUSTERD_NEXT_BIN names the directory of the version that
 replaces them. By default, that is this tree with tests/lab/next-version.patch, and the test also
@@ -22,8 +23,9 @@ from clusterlab import backups, generated_vms, view  # noqa: E402
 from clusterlab.declarations import MIGRATION  # noqa: E402
 from clusterlab.node import HOOK  # noqa: E402
 from clusterlab.notices import has, select  # noqa: E402
+from clusterlab.records import require_none  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.sites import PLAN  # noqa: E402
+from clusterlab.sites import PLAN, Payload  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
@@ -44,7 +46,7 @@ class Upgrade:
         # The daemon runs its helper programs only from a path that root alone can change.
         self._next = shutil.copytree(next_bin, f"{self.home.topology.directory}/next-bin")
         self.vault.create()
-        self.sites.protect(self.homes, home=self._declaration())
+        self.sites.protect(self.homes, home=self._declaration(), history="1h")
 
     def _declaration(self):
         return {"backup": "n3", "migration": MIGRATION, "health": dict.fromkeys(self.homes, HEALTH),
@@ -105,6 +107,22 @@ class Upgrade:
             self.records.verify(vm)
         self.sites.wait_protected(self.recovery)
 
+    def write_payloads(self):
+        """Replaces the random data on each disk, and returns {vm: Payload}."""
+        return {vm: Payload.write(self.sites, vm) for vm in self.homes}
+
+    def require_earlier_data(self, payloads, acks):
+        """Checks that the guests have the data of an earlier point, which includes {vm: [Ack]}."""
+        for vm, payload in payloads.items():
+            expect(payload.is_in(self.sites, vm), f"{vm} has the data of the point")
+            lost = self.records.lost(vm)
+            require_none([ack for ack in lost if ack in acks[vm]])
+            self.records.forget(vm, lost)
+            self.records.wait_write(vm)
+
+    def acks(self):
+        return {vm: set(self.records.acks(vm)) for vm in self.homes}
+
     def migrate(self, vm, target):
         self.scenario.step(f"{vm} migrates from {self.homes[vm]} to {target}")
         self.home.ctl("n3", "vm", "migrate", vm, target, timeout=2 * DEADLINE)
@@ -148,6 +166,38 @@ def mixed_sites(lab):
         sites.wait_protected(sites.other(owner))
 
 
+def keep_restore_points(lab):
+    """Backs the VMs up now, and returns a function that restores these points in place."""
+    payloads, acks = lab.write_payloads(), lab.acks()
+    points = {vm: lab.vault.back_up(vm, via="n3")["id"] for vm in lab.homes}
+    lab.write_payloads()
+
+    def restore():
+        lab.scenario.step("the restore points of the old version are restored")
+        for vm, point in points.items():
+            backups.require(lab.home, "n1", "restore", vm, point, "--overwrite")
+        lab.sites.wait_owner(lab.home)
+        lab.require_earlier_data(payloads, acks)
+        lab.sites.wait_protected(lab.recovery)
+    return restore
+
+
+def keep_recovery_point(lab):
+    """Waits for a recovery point, and returns a function that fails the plan over to it."""
+    payloads, acks = lab.write_payloads(), lab.acks()
+    point = lab.sites.wait_protected(lab.recovery)
+    lab.write_payloads()
+    lab.sites.wait_protected(lab.recovery)
+
+    def fail_over():
+        lab.scenario.step("the plan fails over to a recovery point of the old version")
+        lab.sites.power_cut(lab.home)
+        lab.sites.fail_over(lab.recovery, "--point", point)
+        lab.sites.wait_owner(lab.recovery)
+        lab.require_earlier_data(payloads, acks)
+    return fail_over
+
+
 def has_new_field(site):
     config = site.ctl("n1", "get", "config", "--json")
     return '"test_delay": "7s"' in json.dumps(config)
@@ -160,6 +210,7 @@ def body(scenario):
         lab = Upgrade(scenario, witness.records, NEXT_BIN)
         old_level = lab.level(home)
         lab.require_protection()
+        restore_old_points = keep_restore_points(lab)
 
         lab.upgrade(home, "n1")
         mixed_nodes(lab)
@@ -184,6 +235,7 @@ def body(scenario):
         expect(reply.rejected("config_fault_tolerance_needs_qemu"),
                f"the nodes now report their QEMU, which is too old for a pair: {reply}")
         mixed_sites(lab)
+        fail_over_to_old_point = keep_recovery_point(lab)
 
         if IS_PATCHED:
             scenario.step("the new field raises an alarm at the old site, which cannot read it")
@@ -198,6 +250,8 @@ def body(scenario):
         for site in (home, recovery):
             demoted = select(view.events(site, "n1"), "node_demoted")
             expect(not demoted, f"the replicas of the state never differed: {demoted}")
+        restore_old_points()
+        fail_over_to_old_point()
     scenario.require_no_duplicates(witness)
 
 
