@@ -12,6 +12,7 @@
 #include "clusterd/notices/ctl_drill.h"
 #include "clusterd/notices/drill.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/watchdog.h"
 
 namespace clusterd::ctl::drill {
 namespace {
@@ -96,8 +97,12 @@ class FenceSteps {
       has_watchdog = node.watchdog.has_value();
       if (has_watchdog) times_.wait = node.watchdog->wait;
       if (method.empty() && has_watchdog && !node.watchdog->armed) {
-        return Poll{notice::drill_fence_rejected(node_, node.watchdog->problem), true};
+        // After the drill's own fence, the node joins before its storage heartbeat works again.
+        const bool is_arming =
+            was_armed_ && node.watchdog->problem == notice::watchdog_awaits_second_path;
+        return Poll{notice::drill_fence_rejected(node_, node.watchdog->problem), !is_arming};
       }
+      was_armed_ = was_armed_ || (has_watchdog && node.watchdog->armed);
       for (const NodeReport::Device& device : node.fence_devices) {
         const bool is_used = std::ranges::count(used, device.name) != 0;
         if (is_used && !device.verified) return Poll{notice::drill_device_silent(device.name)};
@@ -204,6 +209,7 @@ class FenceSteps {
   ResetTimes times_;
   bool is_drained_ = false;
   bool had_watchdog_ = false;
+  bool was_armed_ = false;
   bool tested_watchdog_ = false;  // the last fence was by the watchdog, and seemed to pass
 };
 
