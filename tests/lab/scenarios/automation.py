@@ -108,6 +108,8 @@ def resources_equal_clusterctl(scenario, cluster, client):
                               ("storage/pool", ["storage", "volumes"], ["storage", "list"])):
         def is_equal(path=path, keys=keys, words=words):
             served, printed = read(client, path), cluster.ctl(VIA, *words, "--json")
+            for vm in served.get("vms", ()):  # only the inventory has these
+                del vm["disks"]["devices"], vm["networks"]
             return served["synced"] and all(served[key] == printed[key] != [] for key in keys)
         # The state can change between the two queries.
         wait_until(is_equal, 30.0, f"equal replies for {path}", 0.3)

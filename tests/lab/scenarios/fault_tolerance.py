@@ -94,10 +94,16 @@ class Faults:
         self.cluster.ctl(via, "vm", "migrate", VM, timeout=DEADLINE)
         expect(view.vms(self.cluster, via)[VM]["node"] != node, "the VM has moved")
 
-    def repair(self):
+    def repair(self, via):
         self.cluster.heal()
-        for node in self.cluster.nodes.values():
-            node.boot()
+
+        def is_whole():
+            """A fence that has begun before the repair still cuts the power."""
+            if [node for node in self.cluster.nodes.values() if node.boot()]:
+                return False
+            return all(view.node_state(self.cluster, via, name) == "online"
+                       for name in self.cluster.nodes)
+        wait_until(is_whole, DEADLINE, "every node is powered on and online", 0.2)
         view.wait_online(self.cluster, deadline=DEADLINE)
 
     def _restart(self, node, service):
@@ -157,7 +163,7 @@ def inject(scenario, faults, writer, kind, delay):
     getattr(faults, fault)(primary if role == "primary" else secondary, via)
     if not may_restart:
         writer.wait_progress(DEADLINE)
-    faults.repair()
+    faults.repair(via)
     lab.wait_protected()
     restarted = "vm_starting" in view.kinds(lab.cluster, via, since)
     expect(may_restart or not restarted, "the guest is not restarted")
