@@ -43,7 +43,7 @@ CLUSTERD_NOTICE(setup_no_cluster, (),
                 "name, id and address. Run the command on a node of the cluster");
 CLUSTERD_NOTICE(setup_custom_quorum, (setting),
                 "corosync.conf contains `{setting}`, which this command cannot maintain. Follow "
-                "the manual procedure in \"Add or remove a node\"");
+                "the manual procedure in \"Add a node\" or \"Remove a node\"");
 CLUSTERD_NOTICE(setup_invalid_qdevice, (argument),
                 "Invalid quorum device \"{argument}\": expected HOST, or HOST=ADDRESS with the IP "
                 "address at which the nodes reach it");
@@ -62,7 +62,7 @@ CLUSTERD_NOTICE(setup_qdevice_name_taken, (host, cluster),
                 "name");
 CLUSTERD_NOTICE(setup_custom_qdevice, (),
                 "This command can maintain only a quorum device with `algorithm: ffsplit` and "
-                "`votes: 1`. Follow the manual procedure in \"Add or remove a node\"");
+                "`votes: 1`. Follow the manual procedure in \"Add a node\" or \"Remove a node\"");
 CLUSTERD_NOTICE(setup_qdevice_no_vote, (node),
                 "The quorum device does not vote for {node}, so the change could cost the cluster "
                 "its quorum. Run `clusterctl doctor` there");
@@ -74,7 +74,7 @@ CLUSTERD_NOTICE(setup_qdevice_as_node, (node),
 CLUSTERD_NOTICE(setup_qdevice_unreachable_node, (node),
                 "{node} is unreachable. If it booted after its removal, the quorum device would "
                 "stop voting. Start it and repeat the command, or erase it and follow the manual "
-                "procedure in \"Add or remove a node\"");
+                "procedure in \"Remove a node\"");
 CLUSTERD_NOTICE(setup_not_synced, (),
                 "This node has no quorum or no current cluster state. Check `clusterctl status`");
 CLUSTERD_NOTICE(setup_node_not_online, (node, state),
@@ -194,7 +194,7 @@ CLUSTERD_NOTICE(setup_step_failed, (step, error),
                 "which continues where it stopped");
 CLUSTERD_NOTICE(setup_certificates_skipped, (),
                 "Migration certificates are not installed, because the hosts do not use the "
-                "authority of `cluster setup`. See \"Migrate VMs\"");
+                "authority of `cluster setup`. See \"Enable live migration\"");
 CLUSTERD_NOTICE(setup_doctor_finding, (nodes, result, message), "{result} on {nodes}: {message}");
 CLUSTERD_NOTICE(setup_doctor_failed, (node, error), "Cannot run doctor on {node}: {error}");
 CLUSTERD_NOTICE(setup_cluster_done, (cluster, nodes),

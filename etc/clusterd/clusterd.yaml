@@ -33,7 +33,7 @@
 # TLS and passwords for the web console and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml
 
-# Single sign-on through a reverse proxy that sends this secret; see the guide "Grant access":
+# The secret that a reverse proxy sends with each user; see "Single sign-on" in the manual:
 #   web_proxy_secret_file: /etc/clusterd/proxy-secret
 #   web_proxy_groups: { platform: { role: administrator }, staff: { role: reader } }
 

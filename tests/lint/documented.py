@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Checks that every configuration key, command, alarm code and rule number is documented, and that
-all links work. The keys and commands come from the built clusterctl, and the alarms from their
-table. docs.py checks the links and the citations of rules. Exits with 1 if there is a problem.
+all links work, as do the headings that messages quote. The keys and commands come from the built
+clusterctl, and the alarms from their table. docs.py checks the links and the citations of rules.
+Exits with 1 if there is a problem.
 """
 
 import argparse
@@ -29,6 +30,8 @@ ALARM_PAGES = ("docs/reference/", "docs/runbooks/")
 # The rows below this comment never appear among the alarms of the status or the metrics.
 END_OF_ALARMS = "// Conditions that the page derives from the status."
 ALARM_ROW = re.compile(r'\{"(\w+)",\s+(?:warning|critical),')
+NOTICES = "clusterd/notices/"
+QUOTED_HEADING = re.compile(r'\b(?:[Ss]ee|follow|in|or) \\"([A-Z][\w .]+)\\"')
 # A page belongs to the first part that has a prefix of its path.
 PARTS = {
     "Start": ("docs/install.md", "docs/tutorial/"),
@@ -130,6 +133,14 @@ def missing_rules(rules: set[str]) -> Iterator[str]:
                 yield f"no page of docs/design defines rule {letter}{number}"
 
 
+def missing_headings(pages: dict[str, str], source: str) -> Iterator[str]:
+    """Checks the messages in C++ source that send the reader to a section of the manual."""
+    headings = set(re.findall("^#+ (.*)", "\n".join(pages.values()), re.M))
+    quoted = QUOTED_HEADING.findall(re.sub(r'"\n +"', "", source))
+    for heading in sorted(set(quoted) - headings):
+        yield f'a message refers to "{heading}", but no page has this heading'
+
+
 def problems(pages: dict[str, str], product: Product, rules: set[str]) -> Iterator[str]:
     """Yields what `pages`, which maps paths to texts, fails to document."""
     for kind, names in {**vars(product), "rules": rules}.items():
@@ -196,6 +207,7 @@ def selftest() -> Iterator[str]:
         ("vm_down", problems(valid | {runbook: "`alarm_vm_down`"}, product, rules)),
         ("R1", problems(valid, product, rules - {"R1"})),
         ("no alarms", problems(valid, Product(**vars(product) | {"alarms": set()}), rules)),
+        ("Old disks", missing_headings(valid, 'See \\"Disks\\" or \\"Old "\n  "disks\\""')),
     ]
     for expected, reported in cases:
         found = list(reported)
@@ -232,8 +244,10 @@ def main() -> int:
         parser.error(f"{clusterctl} does not exist; build it first")
     product = read_product(root, clusterctl)
     rules = {rule for rule, _ in docs.defined_rules(root)}
-    found = [*problems(pages, product, rules), *docs.problems(root, paths),
-             *docs.installed_problems()]
+    notices = "".join((root / path).read_text("utf-8")
+                      for path in paths if path.startswith(NOTICES))
+    found = [*problems(pages, product, rules), *missing_headings(pages, notices),
+             *docs.problems(root, paths), *docs.installed_problems()]
     for problem in found:
         print(problem)
     print(f"{len(product.keys) + len(product.settings)} keys, {len(product.commands)} commands, "
