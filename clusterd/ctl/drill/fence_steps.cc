@@ -91,16 +91,22 @@ class FenceSteps {
   }
 
   // Until a device has reported "on" in this boot, its "off" confirms nothing (R17).
-  Failure await_method(const FenceMethod& method, bool& has_watchdog) {
+  // `why_no_watchdog` is set if the node has no watchdog, and that is no fault.
+  Failure await_method(const FenceMethod& method, Failure& why_no_watchdog) {
     const FenceMethod& used = method.empty() ? order_.fallback : method;
     return wait_for_node("ready to be fenced", {}, [&](const NodeReport& node) {
-      has_watchdog = node.watchdog.has_value();
+      const bool has_watchdog = node.watchdog.has_value();
+      why_no_watchdog = has_watchdog ? Failure() : notice::drill_no_watchdog();
       if (has_watchdog) times_.wait = node.watchdog->wait;
       if (method.empty() && has_watchdog && !node.watchdog->armed) {
+        const Failure& problem = node.watchdog->problem;
+        const bool lacks_heartbeat = problem == notice::watchdog_awaits_second_path;
         // After the drill's own fence, the node joins before its storage heartbeat works again.
-        const bool is_arming =
-            was_armed_ && node.watchdog->problem == notice::watchdog_awaits_second_path;
-        return Poll{notice::drill_fence_rejected(node_, node.watchdog->problem), !is_arming};
+        if (was_armed_ || !lacks_heartbeat) {
+          return Poll{notice::drill_fence_rejected(node_, problem), !lacks_heartbeat};
+        }
+        why_no_watchdog = problem;  // a default watchdog stays off without a heartbeat (R20)
+        return Poll{};
       }
       was_armed_ = was_armed_ || (has_watchdog && node.watchdog->armed);
       for (const NodeReport::Device& device : node.fence_devices) {
@@ -116,13 +122,13 @@ class FenceSteps {
   }
 
   StepOutcome fence(const FenceMethod& method) {
-    bool has_watchdog = false;
-    if (Failure failure = await_method(method, has_watchdog)) return failed(*failure);
-    if (method.empty() && !has_watchdog) {
+    Failure why_no_watchdog;
+    if (Failure failure = await_method(method, why_no_watchdog)) return failed(*failure);
+    if (method.empty() && why_no_watchdog) {
       if (order_.methods.size() == 1 && !order_.needs_watchdog) {
         return failed(notice::drill_no_fence_method(node_));
       }
-      return (order_.needs_watchdog ? failed : skipped)(notice::drill_no_watchdog());
+      return (order_.needs_watchdog ? failed : skipped)(*why_no_watchdog);
     }
     Failure failure = bring_canary();
     if (!failure) failure = drain();

@@ -17,21 +17,26 @@ PROGRAMS = {"bindfs": "bindfs", "restic": "restic"}
 
 class DrillLab:
     """Needs a lab with `shared_files`. The VM prefers `home`. The watchdogs of the nodes in
-    `broken` accept their keepalives, but never fire."""
+    `broken` accept their keepalives, but never fire. Without `armed`, they are default
+    watchdogs that stay off, because no storage has a heartbeat."""
 
-    def __init__(self, scenario, home, broken=()):
+    def __init__(self, scenario, home, broken=(), armed=True):
         self.cluster = cluster = scenario.cluster
         self.storage = pathlib.Path(cluster.topology.shared_directory, "vms")
         self.repository = backups.Repository(cluster)
         self.watchdogs = {name: Watchdog(node) for name, node in cluster.nodes.items()}
         for name, watchdog in self.watchdogs.items():
             watchdog.start(3600 if name in broken else TIMEOUT)
+            if not armed:
+                watchdog.arm_by_default()
         self.storage.mkdir()
         self.repository.create()
         cluster.initialize(
             workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 2), bmcs=True,
             migration=declarations.MIGRATION, sections=backups.section([self.repository]),
-            watchdog=f"{{ lease: {LEASE}s, timeout: {TIMEOUT}s }}")
+            watchdog=f"{{ lease: {LEASE}s, timeout: {TIMEOUT}s }}",
+            **({} if armed else {"on_quorum_loss": "auto",
+                                 "settings": "automatic_heartbeats: false"}))
         view.wait_online(cluster)
         image = f"{cluster.topology.shared_directory}/web1.img"
         self._content = generated_vms.write_sector_image(image)
@@ -41,7 +46,8 @@ class DrillLab:
                       "disks": {"vda": {"image": image}},
                       "networks": {"eth0": {"bridge": network.GUEST_BRIDGE}}}})
         view.wait_vms(cluster, "n1", {VM: home})
-        view.wait_armed(cluster, "n1")
+        if armed:
+            view.wait_armed(cluster, "n1")
         self._since = view.last_event(cluster, "n1")
 
     def drill(self, *words):

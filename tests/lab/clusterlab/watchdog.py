@@ -43,6 +43,12 @@ class Watchdog:
         save_process(os.path.join(self._directory, "watchdog.pid"), process)
         wait_until(lambda: os.path.exists(fifo), 5.0, f"the watchdog of {self._node.name}")
 
+    def arm_by_default(self):
+        """Restarts the daemon with the setting that `cluster setup` writes for a real watchdog."""
+        with open(self._node.disk("/etc/clusterd/clusterd.yaml"), "a", encoding="ascii") as file:
+            file.write("arm_watchdog: auto\n")
+        self._node.kill_service("clusterd")
+
     def stop(self):
         process = load_process(os.path.join(self._directory, "watchdog.pid"))
         if process:

@@ -34,11 +34,9 @@ DECLARATION = {"workers": ["n1"], "backup": "n3", "vms_per_node": 1, "bmcs": Tru
 def body(scenario):
     cluster = scenario.cluster
     watchdogs = [Watchdog(node) for node in cluster.nodes.values()]
-    for watchdog, node in zip(watchdogs, cluster.nodes.values()):
+    for watchdog in watchdogs:
         watchdog.start(TIMEOUT)
-        with open(node.disk("/etc/clusterd/clusterd.yaml"), "a", encoding="ascii") as settings:
-            settings.write("arm_watchdog: auto\n")
-        node.kill_service("clusterd")
+        watchdog.arm_by_default()
 
     def no_reset_for(seconds):
         holds_for(lambda: not any(watchdog.resets() for watchdog in watchdogs), seconds,
