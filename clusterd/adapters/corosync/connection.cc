@@ -115,14 +115,14 @@ Status Connection::open_cmap(const CorosyncCallbacks& callbacks, void* context) 
   cmap_track_handle_t track{};
   rc = cmap_track_add(cmap_, "nodelist.", kAnyChange, callbacks.configuration, context, &track);
   if (rc != CS_OK) return corosync_error("libcmap: cannot track the nodelist", rc);
-  // This map is optional. Without it, an unreachable node is detected only when the ring changes.
-  if (cmap_initialize_map(&stats_, CMAP_MAP_STATS) != CS_OK) stats_ = 0;
+  // Without the state of the links, no node could resolve a partial split (R37).
+  rc = connect_if_trusted("cmap", [&] { return cmap_initialize_map(&stats_, CMAP_MAP_STATS); });
+  if (rc != CS_OK) return corosync_error("libcmap: cannot open the statistics", rc);
   return ok_status();
 }
 
 FlatSet<NodeId> Connection::read_unreachable(const FlatSet<NodeId>& nodes) const {
   FlatSet<NodeId> silent;
-  if (stats_ == 0) return silent;
   for (const NodeId& node : nodes) {
     if (node == self_) continue;
     bool known = false;
@@ -176,7 +176,6 @@ RingSnapshot Connection::read_ring(const FlatMap<NodeId, std::string>& nodes) co
   constexpr double kMilli = 1e-3;
   constexpr double kMicro = 1e-6;
   RingSnapshot ring;
-  if (stats_ == 0) return ring;
   const auto read = [this](const std::string& key) { return statistic(key).value_or(0); };
   ring.rotation = read("stats.srp.mtt_rx_token") * kMilli;
   ring.gatherings = static_cast<std::uint64_t>(read("stats.srp.gather_entered"));

@@ -85,7 +85,7 @@ class Connection {
   votequorum_handle_t votes_ = 0;
   votequorum_handle_t liveness_ = 0;  // for await_response(), because a handle serves one thread
   cmap_handle_t cmap_ = 0;
-  cmap_handle_t stats_ = 0;  // 0 if this Corosync has no statistics map
+  cmap_handle_t stats_ = 0;
   int cpg_fd_ = -1;
   int quorum_fd_ = -1;
   int cmap_fd_ = -1;
