@@ -51,7 +51,7 @@ ACTING = {
     "node condition": "clear set",
     "site": "cancel end-test failback failover join pair replace-certificates reprotect resume "
             "switchover test unpair",
-    "storage": "delete",
+    "storage": "allocate delete",
     "task": "cancel wait",
     "token": "create revoke",
     "user": "create revoke",
@@ -124,7 +124,7 @@ def api_paths(node, names):
 
 def page_paths(node, names):
     """Returns each page that can be reached from the overview, and one with a forecast."""
-    found, pending = {}, ["/"]
+    found, pending = {}, ["/", f"/console/{names['vm']}"]  # only a VM with a screen has that link
     while pending:
         address = pending.pop()
         path = address.partition("?")[0]

@@ -117,7 +117,7 @@ def check_uplinks(scenario):
 
 def port_checks(cluster):
     return [(result, check["code"]) for result, category, check in doctor(cluster, "n2")[1]
-            if category == "libvirt"]
+            if category == "libvirt" and check["code"].startswith("doctor_libvirt_")]
 
 
 def admit(cluster, names):

@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    initialize_and_wait, node_state, status, vms, wait_online, wait_reserve, wait_vms)
+    initialize_and_wait, node_state, status, vms, wait_online, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1"}
@@ -35,7 +35,7 @@ def body(scenario):
         wait_until(lambda: node_state(cluster, "n4", "n1") == "unknown", DEADLINE,
                    "n4 does not report the powered-off n1 as online")
         expect(vms(cluster, "n4")["vm1"]["state"] == "unknown", "n4 does not report vm1 as running")
-        wait_reserve(cluster, "n4", 0, "quorum")
+        expect(status(cluster, "n4")["cluster"]["reserve"] is None, "n4 claims no reserve")
         last = cluster.node("n4")
         folder = os.path.join(cluster.topology.directory, "export")
         cluster.ctl("n4", "config", "export", "--to", folder)

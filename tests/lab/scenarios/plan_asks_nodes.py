@@ -64,6 +64,9 @@ class Steps:
             node.run(["kill", "-CONT", *checker])
         expect(reply.returncode == 0 and reply.has("plan_needs_unchecked", nodes=["n3"])
                and not reply.final["reserve"]["ok"], f"n3 is unchecked: {reply}")
+        # libvirt may have dropped the stopped checker, which then pauses its validations.
+        wait_until(lambda: not self.apply("--dry-run").has("plan_needs_unchecked"), 120.0,
+                   "n3 answers again", 1.0)
 
     def expect_drift(self, code, **keys):
         reply = self.apply("--dry-run", "--exit-code", **keys)
