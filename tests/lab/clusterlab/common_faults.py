@@ -2,6 +2,8 @@
 
 import contextlib
 
+from .wait import wait_until
+
 
 @contextlib.contextmanager
 def crashing_daemons(cluster, life_seconds=0.5):
@@ -18,6 +20,8 @@ def daemons_down(cluster):
     with _released(cluster):
         for node in cluster.nodes.values():
             node.hold_service("clusterd")
+        for node in cluster.nodes.values():
+            wait_until(lambda n=node: _ends_daemon(n), 10.0, f"the daemon of {node.name} is held")
         yield
 
 
@@ -37,6 +41,12 @@ def reboot_switch(cluster, seconds, late_node, late_seconds, wait):
     cluster.partition([late_node], [name for name in cluster.nodes if name != late_node])
     wait(late_seconds)
     cluster.heal()
+
+
+def _ends_daemon(node):
+    """hold_service misses a daemon that init is just starting."""
+    node.kill_service("clusterd")
+    return node.services()["clusterd"]["state"] == "held"
 
 
 @contextlib.contextmanager
