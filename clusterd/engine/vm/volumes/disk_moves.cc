@@ -287,6 +287,8 @@ void end_move_attempt(ClusterState& state, const OpId& id, const VolumeJobEnded&
       break;
     case MovePhase::settle: {
       const bool is_done = ended.outcome == (move.switched ? created : deleted);
+      // The outdated volume that a move back was to replace is gone too.
+      if (is_done && !move.switched) state.volumes.records.erase(job.order.volume);
       return end_move(state, id, is_done ? std::nullopt : std::optional(error));
     }
   }
