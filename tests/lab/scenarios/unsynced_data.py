@@ -15,7 +15,8 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, bare_guest, guests, power_loss, system, view  # noqa: E402
+from clusterlab import (  # noqa: E402
+    backups, bare_guest, guests, notices, power_loss, system, view)
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -143,6 +144,16 @@ def check_restores(scenario, lab):
     lab.expect_disks(home, 2)
     lab.lose_power(only=lab.disks[home])
     lab.expect_disks(home, 3)
+    # If the VM had started again, the cluster knows that its storage has lost those writes.
+    lab.boot(home)
+
+    def is_refused():
+        return notices.has(view.vms(home, "n1")["vm1"]["reason"], "need_outdated_copy")
+    wait_until(lambda: home.qemu_processes() or is_refused(), DEADLINE, "vm1 runs or is refused")
+    if is_refused():
+        home.ctl("n1", "vm", "accept-storage", "vm1", "--node", "n1")
+    lab.fill(3)
+    lab.lose_power()
 
     def restore_instantly():
         restore("--instant")
