@@ -10,6 +10,7 @@ import os
 import re
 
 from . import configs, document, hosts, network
+from .declarations import LOOP_DEVICES
 from .guests import Guest
 from .outages import plug_cords, pull_cords
 from .scenario import expect
@@ -117,6 +118,7 @@ class Tutorial:
         self.typed = []
         self.watchdogs = {}
         self._setup_options = ""
+        self._cluster_keys = []  # what the lab's stand-ins need in the section `cluster`
         self._watcher = self._failover = None
         # Commands that the lab carries out in another way. Each function receives the host.
         self._stand_ins = {
@@ -132,6 +134,9 @@ class Tutorial:
         if watchdogs:
             self.watchdogs = {name: install_watchdog(node)
                               for name, node in self._cluster.nodes.items()}
+            self._cluster_keys.append("fencing: { allow_unsafe_watchdog: true }")  # they are FIFOs
+        if migratable:
+            self._cluster_keys.append(LOOP_DEVICES)
         if watchdogs and migratable:  # a block device has no automatic heartbeat
             self._setup_options = " --watchdog yes"
         start_vm(self._cluster, migratable, **hardware)
@@ -176,10 +181,8 @@ class Tutorial:
     def _run(self, node, block):
         files = re.findall(r"create `(\S+)`", block.prose)
         if files and block.language == "yaml":
-            text = block.text
-            if self.watchdogs:  # they are FIFOs
-                text = text.replace("cluster:\n",
-                                    "cluster:\n  fencing: { allow_unsafe_watchdog: true }\n", 1)
+            keys = "".join(f"  {key}\n" for key in self._cluster_keys)
+            text = block.text.replace("cluster:\n", f"cluster:\n{keys}", 1)
             node.write(os.path.join("/root", files[-1]), self._for_lab(text))
         elif block.language == "text":
             wait_vms(self._cluster, node.name, {self.vm: "n1"})
