@@ -354,7 +354,10 @@ std::vector<std::string> pending_members(const ClusterState& state, const std::s
 Notice operation_progress(const ClusterState& state, const std::string& name) {
   if (auto blocker = operation_blocker(state, name)) return *blocker;
   const PlanState& plan = state.sites.plans.at(name);
-  const auto vms = abbreviated_list(pending_members(state, name));
+  std::vector<std::string> names = pending_members(state, name);
+  // The last VM is done before the entry that ends the phase.
+  if (names.empty()) names = members_where(state, plan, [](auto&&...) { return true; });
+  const auto vms = abbreviated_list(names);
   switch (plan.operation->phase) {
     case SitePhase::stopping:
       return notice::progress_site_stopping(vms);

@@ -5,7 +5,9 @@
 
 #include "clusterd/engine/admin/status/recovery_status.h"
 #include "clusterd/engine/kernel/failover_records.h"
+#include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/recovery.h"
+#include "clusterd/notices/site_operations.h"
 #include "clusterd/runtime/notifier.h"
 #include "tests/support/two_sites.h"
 
@@ -127,6 +129,16 @@ TEST_CASE("recovery: a failover that began at level 3 ends when its VMs run, and
   answer(cluster, n2);
   CHECK(cluster.guest() == GuestRecovery{});
   CHECK(report_recoveries(cluster.state(), {}).at(cluster.web).state == RecoveryState::unrecorded);
+}
+
+TEST_CASE("recovery: a phase that has no VM left names those of the plan") {
+  Arrival sites(SiteTestOutcome::aborted);
+  ClusterState state = sites.south.state();
+  state.sites.plans.at("shop").operation->phase = SitePhase::stopping;
+  state.vms.at(sites.south.web).holders.clear();
+  REQUIRE(pending_members(state, "shop").empty());
+  CHECK(operation_progress(state, "shop") ==
+        notice::progress_site_stopping(abbreviated_list(std::vector<std::string>{"web"})));
 }
 
 TEST_CASE("recovery: a site failover waits for an agent that has never replied at this site") {
