@@ -17,13 +17,17 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import backups, declarations, view  # noqa: E402
 from clusterlab.database import CHECK, DEADLINE, PROGRAMS, VM, Database  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.sites import PLAN  # noqa: E402
+from clusterlab.sites import PLAN, RECOVERY_NETWORK  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 COPY = "db1-copy"
 POINT = "second"
 PORT = {"name": "port", "tcp": {"port": 5432}}
+# The guest boots with an address of the home site, where the other one could not probe its port.
+READDRESS = ("case $1 in *-dr) until ip -4 address show eth0 | grep -q inet; do sleep 1; done;"
+             " ip address flush dev eth0;"
+             f" ip address add {RECOVERY_NETWORK}.200/24 dev eth0; esac")
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 
 
@@ -102,7 +106,8 @@ class Steps:
     def back_up(self):
         """replication begins, and a full and an incremental backup are taken"""
         self.sites.pair()
-        self.declare(sections=self.sites.plan_section(rpo="30s", after_start={}))
+        self.declare(sections=self.sites.plan_section(
+            rpo="30s", after_start={VM: ["/bin/sh", "-c", READDRESS, "readdress"]}))
         self.sites.wait_protected(self.recovery)
         self.job("now", VM)
         with self.database.point(POINT):
