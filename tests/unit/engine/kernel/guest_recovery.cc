@@ -134,11 +134,10 @@ TEST_CASE("recovery: a failover that began at level 3 ends when its VMs run, and
 TEST_CASE("recovery: a phase that has no VM left names those of the plan") {
   Arrival sites(SiteTestOutcome::aborted);
   ClusterState state = sites.south.state();
-  state.sites.plans.at("shop").operation->phase = SitePhase::stopping;
-  state.vms.at(sites.south.web).holders.clear();
+  state.sites.plans.at("shop").operation->phase = SitePhase::activating;
   REQUIRE(pending_members(state, "shop").empty());
   CHECK(operation_progress(state, "shop") ==
-        notice::progress_site_stopping(abbreviated_list(std::vector<std::string>{"web"})));
+        notice::progress_site_activating(abbreviated_list(std::vector<std::string>{"web"})));
 }
 
 TEST_CASE("recovery: a site failover waits for an agent that has never replied at this site") {
