@@ -23,6 +23,7 @@
 #include "clusterd/model/vm/readiness.h"
 #include "fencing/watchdog/boottime.h"
 #include "resource-agents/networks/defined_filters.h"
+#include "resource-agents/networks/flushed_rules.h"
 #include "resource-agents/networks/host_links.h"
 #include "resource-agents/networks/link_plan.h"
 #include "resource-agents/readiness/host_checks.h"
@@ -86,6 +87,27 @@ struct NetworkWatch::FilterMemory {
   std::vector<domain::NetworkFilter> wanted{};
   std::string rules{};
   std::string loaded_rules{};
+  bool is_flushed = false;  // libvirt has not been told to restore its rules yet
+
+  // The table is also missing after a boot, but then no port has a filter.
+  Status detect_flush() {
+    const auto has_table = networks::has_address_table();
+    if (!has_table) return has_table.error();
+    if (!has_table.value()) {
+      loaded_rules.clear();
+      is_flushed = true;
+    }
+    return ok_status();
+  }
+
+  // Call this after set_up(), so that a flush that interrupts libvirt removes the table again.
+  Status restore_ports(const std::string& uri) {
+    if (!is_flushed) return ok_status();
+    const Status reloaded = networks::reload_port_filters(uri);
+    if (!reloaded) return reloaded.error().in("cannot restore the filters of the guests");
+    is_flushed = false;
+    return ok_status();
+  }
 
   networks::DefinedFilters set_up(const std::string& uri,
                                   const std::shared_ptr<const Configuration>& next) {
@@ -150,6 +172,7 @@ NetworkWatch::NetworkWatch(Loop& loop, ResourceChecker& others, Sink<ResourceChe
 
 NetworkWatch::~NetworkWatch() {
   if (link_events_) loop_.remove_fd(link_events_.get());
+  if (rule_events_) loop_.remove_fd(rule_events_.get());
 }
 
 void NetworkWatch::update(const ClusterState& state, NodeId self) {
@@ -208,36 +231,55 @@ void NetworkWatch::begin_links(Worker& worker) {
 }
 
 void NetworkWatch::begin_filters(Worker& worker) {
+  watch_rules(config_ != nullptr);
   needs_.begin_round(NeedKind::nwfilter);
   worker.submit([this, uri = libvirt_uri_, config = config_, memory = filter_memory_] {
-    return [this, round = memory->set_up(uri, config)] {
+    // A failure to restore does not concern new guests, so the readiness checks ignore it.
+    Status restored = config ? memory->detect_flush() : ok_status();
+    networks::DefinedFilters defined = memory->set_up(uri, config);
+    if (restored && !defined.failure) restored = memory->restore_ports(uri);
+    return [this, round = std::move(defined), restored = std::move(restored)] {
       post(needs_.end_round(NeedKind::nwfilter,
                             [&](const std::string& name) { return round.check(name); }));
-      warn_once(filter_warning_, round.failure ? round.failure->detail : std::string());
-      if (round.failure && config_) return filters_.end(Rounds::Outcome::failed);
+      std::string warning = restored ? std::string() : restored.error().message;
+      if (round.failure) warning = round.failure->detail;
+      warn_once(filter_warning_, warning);
+      if ((round.failure || !restored) && config_) return filters_.end(Rounds::Outcome::failed);
       const bool is_used = config_ || round.failure;
       filters_.end(is_used ? Rounds::Outcome::done : Rounds::Outcome::unused);
     };
   });
 }
 
-// Without the events, a change is found by the next periodic round.
 void NetworkWatch::watch_links(bool is_needed) {
-  if (is_needed == static_cast<bool>(link_events_)) return;
-  if (!is_needed) {
-    loop_.remove_fd(link_events_.get());
-    return link_events_.reset();
-  }
-  auto socket = networks::subscribe_to_links();
-  if (!socket) return warn_once(event_warning_, socket.error().message);
-  const Status watched = loop_.add_fd(socket.value().get(), [this](FdEvent) {
+  watch_events(link_events_, is_needed, networks::subscribe_to_links, [this] {
     // Only the event itself matters, also if it reports that others were lost.
     char first = 0;
     ::recv(link_events_.get(), &first, sizeof first, 0);
     links_.request();
   });
+}
+
+void NetworkWatch::watch_rules(bool is_needed) {
+  watch_events(rule_events_, is_needed, networks::subscribe_to_rules, [this] {
+    if (networks::read_table_deletion(rule_events_)) filters_.request();
+  });
+}
+
+// Without the events, a change is found by the next periodic round.
+void NetworkWatch::watch_events(Descriptor& events, bool is_needed,
+                                Result<Descriptor> (*subscribe)(), std::function<void()> read) {
+  if (is_needed == static_cast<bool>(events)) return;
+  if (!is_needed) {
+    loop_.remove_fd(events.get());
+    return events.reset();
+  }
+  auto socket = subscribe();
+  if (!socket) return warn_once(event_warning_, socket.error().message);
+  const Status watched =
+      loop_.add_fd(socket.value().get(), [read = std::move(read)](FdEvent) { read(); });
   if (!watched) return warn_once(event_warning_, watched.error().message);
-  link_events_ = std::move(socket).value();
+  events = std::move(socket).value();
 }
 
 void NetworkWatch::watch_requests() {

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/network_queries.h"
@@ -68,6 +69,9 @@ class NetworkWatch final : public ResourceChecker {
   void begin_links(Worker& worker);
   void begin_filters(Worker& worker);
   void watch_links(bool is_needed);
+  void watch_rules(bool is_needed);
+  void watch_events(Descriptor& events, bool is_needed, Result<Descriptor> (*subscribe)(),
+                    std::function<void()> read);
   void watch_requests();
   void post(ResourcesChecked event);
   void warn_once(std::string& last, const std::string& line);
@@ -85,6 +89,7 @@ class NetworkWatch final : public ResourceChecker {
   networks::NetworkNeeds needs_;
   std::map<std::string, std::string> faults_;
   Descriptor link_events_;
+  Descriptor rule_events_;
   Loop::TimerId expiry_ = Loop::kNoTimer;
   std::string link_warning_;
   std::string event_warning_;

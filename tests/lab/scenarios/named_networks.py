@@ -251,6 +251,27 @@ def repair(lab):
     lab.reach("shop1")
 
 
+def flushed_rules(lab):
+    """The filters come back after a restart of the firewall, also one that the daemon missed."""
+    node = lab.cluster.node(lab.node_of("shop2"))
+    libvirt = node.shell("systemctl show --property=MainPID libvirtd")
+
+    def count_rules():
+        return node.shell("nft list ruleset bridge").count("\n")
+    complete = count_rules()
+    for script in ("systemctl restart nftables",
+                   "systemctl stop clusterd; nft flush ruleset; systemctl start clusterd"):
+        node.shell(f"nft add table bridge marker; {script}")
+        expect("marker" not in node.shell("nft list tables"), f"the rules are flushed: {script}")
+        # libvirt's temporary chains have a J or a P in the place of the I or the O.
+        lab.wait(lambda: count_rules() == complete and not re.search(
+            "libvirt-[JP]-", node.shell("nft list ruleset bridge")), "all rules are restored")
+        for thief in ("shop2", "shop3"):
+            lab.require_no_theft(thief, "shop1")
+    expect(libvirt == node.shell("systemctl show --property=MainPID libvirtd"),
+           "libvirtd has not been restarted")
+
+
 def failover(lab):
     """The VM fails over to the host of its neighbors, where its VLAN and the filters work too."""
     home = lab.home
@@ -275,8 +296,8 @@ def body(scenario):
     lab = NetworkLab(scenario)
     if not lab.recorded.exists():
         lab.start()
-    lab.run_cases((declaration, tagged_traffic, claimed_address, foreign_vlan, repair, failover,
-                   returning_host), lab.check)
+    lab.run_cases((declaration, tagged_traffic, claimed_address, foreign_vlan, repair,
+                   flushed_rules, failover, returning_host), lab.check)
 
 
 if __name__ == "__main__":
