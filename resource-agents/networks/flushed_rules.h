@@ -16,7 +16,7 @@ namespace clusterd::networks {
 
 // Returns whether the table of domain::address_rules() exists. Blocks.
 [[nodiscard]] Result<bool> has_address_table();
-// If a guest has a filter, tells libvirt to load the rules of all ports again. libvirt does that
+// If a guest has a filter, reloads libvirt, which then rebuilds the rules of all ports. It does so
 // afterwards, and reports a failure only in its log. Blocks for as long as libvirt hangs.
 [[nodiscard]] Status reload_port_filters(const std::string& libvirt_uri);
 
