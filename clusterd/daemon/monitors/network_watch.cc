@@ -87,7 +87,7 @@ struct NetworkWatch::FilterMemory {
   std::vector<domain::NetworkFilter> wanted{};
   std::string rules{};
   std::string loaded_rules{};
-  bool is_flushed = false;  // libvirt has not been reloaded since
+  bool is_flushed = false;  // the rules were flushed, and libvirt must still be reloaded
 
   // The table is also missing after a boot, but then no port has a filter.
   Status detect_flush() {

@@ -263,7 +263,7 @@ def flushed_rules(lab):
                    "systemctl stop clusterd; nft flush ruleset; systemctl start clusterd"):
         node.shell(f"nft add table bridge marker; {script}")
         expect("marker" not in node.shell("nft list tables"), f"the rules are flushed: {script}")
-        # libvirt's temporary chains have a J or a P in the place of the I or the O.
+        # Chains named libvirt-J-* or libvirt-P-* exist only while libvirt rebuilds a port's rules.
         lab.wait(lambda: count_rules() == complete and not re.search(
             "libvirt-[JP]-", node.shell("nft list ruleset bridge")), "all rules are restored")
         for thief in ("shop2", "shop3"):

@@ -355,7 +355,7 @@ Notice operation_progress(const ClusterState& state, const std::string& name) {
   if (auto blocker = operation_blocker(state, name)) return *blocker;
   const PlanState& plan = state.sites.plans.at(name);
   std::vector<std::string> names = pending_members(state, name);
-  // The last VM is done before the entry that ends the phase.
+  // For a moment at the end of a phase, no VM is pending. The message then names all of them.
   if (names.empty()) names = members_where(state, plan, [](auto&&...) { return true; });
   const auto vms = abbreviated_list(names);
   switch (plan.operation->phase) {
